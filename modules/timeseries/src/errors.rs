@@ -62,8 +62,8 @@ ferrokit_module::refusals! {
         DAMAGED = "ERR TSDB: the series is damaged, or a later version has written it";
     }
     Unsupported {
-        FOREIGN_PAYLOAD =
-            "ERR TSDB: ferrokit cannot read the payloads of RedisTimeSeries; copy the samples with TS.RANGE and TS.MADD";
+        FOREIGN_AGGREGATOR = "ERR TSDB: a rule in the payload has an unknown aggregator";
+        FOREIGN_CHAIN = "ERR TSDB: the series in the payload is both the source and the destination of a rule";
     }
 }
 

@@ -52,7 +52,7 @@ pub use self::write::{
 
 /// The module. Clients know it by this name, and choose features by this version.
 pub fn module() -> Module {
-    let mut module = Module::new("timeseries", 11206);
+    let mut module = Module::new("timeseries", 80800);
     module.value_type(TimeSeries);
     index::install(&mut module);
     commands::declare(&mut module);

@@ -1,7 +1,7 @@
 //! Time series in the server. Their crate tests the samples, the rules and the index.
 
 use crate::support::{
-    ChildServer, Client, Directory, TestServer, Value, info_field, request, until,
+    ChildServer, Client, Directory, TestServer, Value, info_field, orders, request, until,
 };
 
 const OK: &str = "+OK\r\n";
@@ -102,7 +102,12 @@ fn wrong_requests_are_refused_and_make_no_key() {
         ("TS.MGET FILTER a!=b", "at least one matcher"),
         ("TS.MRANGE - + FILTER a=b GROUPBY a REDUCE twa", "reducer"),
         ("TS.NRANGE 9223372036854775807 k - +", "missing"),
-        ("TS.READ k 0 BLOCK 1 1", "does not support"),
+        ("TS.READ k 0 BLOCK -1 1", "timeout"),
+        ("TS.READ k 0 BLOCK 1 0", "COUNT"),
+        ("TS.READ k 0 MAX_COUNT 1 BLOCK 1 2", "greater than MAX_COUNT"),
+        ("TS.CREATE new RETENTION 5 LABELS a b RETENTION 6", "conflicting values of RETENTION"),
+        ("TS.RANGE k - + COUNT 1 COUNT 2", "conflicting"),
+        ("TS.MGET FILTER a=b FILTER c=d", "conflicting"),
     ] {
         refused(client, words, why);
     }
@@ -265,8 +270,10 @@ fn series_and_rules_reach_a_replica_a_checkpoint_and_a_restart() {
     check_filled(reader);
     client.check("SAVE", OK);
 
+    let mut tail = waiting(|| replica.client(), "TS.READ raw $ BLOCK 0 2");
     client.check("TS.ADD raw 2501 1", ":2501\r\n");
     client.check("TS.ADD raw 3000 1", ":3000\r\n");
+    assert_eq!(shown(&tail.read_value()), "[[2501 1] [3000 1]]");
     client.check("TS.ALTER counts LABELS unit samples", OK);
     client.check("WAIT 1 0", ":1\r\n");
     check(reader, "TS.MGET FILTER unit=samples", "[[counts [] [2000 502]]]");
@@ -279,4 +286,228 @@ fn series_and_rules_reach_a_replica_a_checkpoint_and_a_restart() {
     let checkpoint = format!("lsm:{}/checkpoint", directories[0].path());
     let restored = ChildServer::start(&["--engine", &checkpoint]);
     check_filled(&mut restored.client());
+}
+
+/// A field of TS.INFO.
+fn described(client: &mut Client, key: &str, field: &str) -> String {
+    let info = client.ask(&format!("TS.INFO {key}"));
+    shown(&info.array().chunks(2).find(|pair| pair[0].text() == field).unwrap()[1])
+}
+
+#[test]
+fn the_options_of_a_write_apply_in_every_order() {
+    let server = TestServer::on("memory:");
+    let client = &mut server.client();
+    let shared = ["LABELS a b", "RETENTION 70 CHUNK_SIZE 64", "IGNORE 5 2 DUPLICATE_POLICY max"];
+    for (command, own, sample) in [
+        ("TS.CREATE new", "ENCODING uncompressed", "[]"),
+        ("TS.ALTER old", "CHUNK_SIZE 64", "[]"),
+        ("TS.ADD new 1 2", "UNCOMPRESSED", "[1 2]"),
+        ("TS.INCRBY new 2", "TIMESTAMP 9", "[9 2]"),
+        ("TS.DECRBY new 2", "TIMESTAMP 9", "[9 -2]"),
+    ] {
+        let key = command.split(' ').nth(1).unwrap();
+        for order in orders(&[&shared[..], &[own]].concat()) {
+            client.ask("DEL new old");
+            client.check("TS.CREATE old", OK);
+            client.ask(&format!("{command} {order}"));
+            let info = shown(&client.ask(&format!("TS.INFO {key}")));
+            let is_plain = own.to_lowercase().contains("uncompressed");
+            let encoding = if is_plain { "uncompressed" } else { "compressed" };
+            let expected = format!(
+                "chunkSize 64 chunkType {encoding} duplicatePolicy max labels [[a b]] sourceKey \
+                 null rules [] ignoreMaxTimeDiff 5 ignoreMaxValDiff 2]"
+            );
+            assert!(info.contains("retentionTime 70 "), "{command} {order}: {info}");
+            assert!(info.ends_with(&expected), "{command} {order}: {info}");
+            check(client, &format!("TS.GET {key}"), sample);
+        }
+    }
+    client.check("TS.ADD new 9 5 LABELS a b ON_DUPLICATE sum", ":9\r\n");
+    check(client, "TS.GET new", "[9 3]");
+
+    client.check("TS.CREATE named LABELS retention 30 encoding utf8", OK);
+    assert_eq!(described(client, "named", "labels"), "[[retention 30] [encoding utf8]]");
+    assert_eq!(described(client, "named", "duplicatePolicy"), "block");
+    client.check("ts.alter named labels a b retention 30", OK);
+    assert_eq!(described(client, "named", "retentionTime"), "30");
+}
+
+#[test]
+fn the_options_of_a_read_apply_in_every_order() {
+    let server = TestServer::on("memory:");
+    let client = &mut server.client();
+    client.check("TS.CREATE k LABELS a b", OK);
+    client.ask("TS.MADD k 1 1 k 2 99 k 3 4 k 4 8 k 25 2 k 40 3");
+    let options = [
+        "FILTER_BY_TS 1 2 3 25 40 COUNT 3",
+        "FILTER_BY_VALUE 0 9 EMPTY",
+        "ALIGN 1 BUCKETTIMESTAMP +",
+        "AGGREGATION sum 10",
+    ];
+    for order in orders(&options) {
+        check(client, &format!("TS.RANGE k - + {order}"), "[[11 5] [21 0] [31 2]]");
+        check(client, &format!("TS.REVRANGE k - + {order}"), "[[41 3] [31 2] [21 0]]");
+        check(client, &format!("TS.NRANGE 1 k - + {order}"), "[[11 [5]] [21 [0]] [31 [2]]]");
+    }
+    let options =
+        ["FILTER a=b", "SELECTED_LABELS a", "GROUPBY a REDUCE max", "AGGREGATION min 9", "COUNT 1"];
+    for order in orders(&options) {
+        check(client, &format!("TS.MRANGE - + {order}"), "[[a=b [[a b]] [[0 1]]]]");
+    }
+    for order in orders(&["FILTER a=b", "SELECTED_LABELS a", "LATEST"]) {
+        check(client, &format!("TS.MGET {order}"), "[[k [[a b]] [40 3]]]");
+    }
+    for order in orders(&["BLOCK 0 1", "MAX_COUNT 2"]) {
+        check(client, &format!("TS.READ k 3 {order}"), "[[3 4] [4 8]]");
+    }
+}
+
+#[test]
+fn each_aggregator_and_reducer_computes_what_its_name_says() {
+    let server = TestServer::on("memory:");
+    let client = &mut server.client();
+    for (at, value) in ["5", "nan", "1", "1", "5"].into_iter().enumerate() {
+        client.ask(&format!("TS.ADD k {at} {value}"));
+        client.ask(&format!("TS.ADD k{at} 0 {value} LABELS a b"));
+    }
+    client.ask("TS.ADD k 20 5");
+    // The bucket from 10 to 20 is empty.
+    for (name, full, empty) in [
+        ("avg", "3", "NaN"),
+        ("sum", "12", "0"),
+        ("min", "1", "NaN"),
+        ("max", "5", "NaN"),
+        ("range", "4", "NaN"),
+        ("count", "4", "0"),
+        ("countNaN", "1", "0"),
+        ("countAll", "5", "0"),
+        ("std.p", "2", "NaN"),
+        ("std.s", "2.309401076758503", "NaN"),
+        ("var.p", "4", "NaN"),
+        ("var.s", "5.333333333333333", "NaN"),
+        ("first", "5", "NaN"),
+        ("last", "5", "5"),
+        ("twa", "4", "5"),
+    ] {
+        let range = format!("TS.RANGE k - + COUNT 2 AGGREGATION {name} 10 EMPTY");
+        check(client, &range, &format!("[[0 {full}] [10 {empty}]]"));
+        if !["first", "last", "twa"].contains(&name) {
+            let groups = format!("TS.MRANGE - + FILTER a=b GROUPBY a REDUCE {name}");
+            check(client, &groups, &format!("[[a=b [] [[0 {full}]]]]"));
+        }
+    }
+}
+
+/// A client that waits in a request, as the only one.
+pub(crate) fn waiting(connect: impl Fn() -> Client, words: &str) -> Client {
+    let mut client = connect();
+    client.send(format!("{words}\r\n").as_bytes());
+    let mut other = connect();
+    until("it waits", || info_field(&mut other, "blocked_clients") == "1");
+    client
+}
+
+#[test]
+fn a_read_waits_for_enough_samples_for_its_timeout_or_for_the_end_of_its_key() {
+    let server = TestServer::on("memory:");
+    let client = &mut server.client();
+    for (read, writes, expected) in [
+        ("k $ BLOCK 0 2", &["TS.ADD k 1 1", "TS.ADD k 2 2"][..], "[[1 1] [2 2]]"),
+        ("k $ BLOCK 0 2", &["TS.ADD k 3 3", "TS.ADD k 0 0", "TS.ADD k 4 4"], "[[3 3] [4 4]]"),
+        ("k + BLOCK 0 2 MAX_COUNT 2", &["TS.MADD k 5 5 k 6 6"], "[[4 4] [5 5]]"),
+        ("k $ BLOCK 0 1", &["TS.INCRBY k 1 TIMESTAMP 7"], "[[7 7]]"),
+        (
+            "sums - BLOCK 0 1",
+            &["TS.CREATE sums", "TS.CREATERULE k sums AGGREGATION sum 9", "TS.MADD k 8 8 k 9 9"],
+            "[[0 8]]",
+        ),
+        ("k - BLOCK 0 99", &["DEL k"], "[]"),
+        ("sums - BLOCK 0 99", &["PEXPIRE sums 1"], "[]"),
+        ("k - BLOCK 0 99", &["TS.ADD k 1 1", "FLUSHALL"], "[]"),
+    ] {
+        let mut reader = waiting(|| server.client(), &format!("TS.READ {read}"));
+        writes.iter().for_each(|words| _ = client.ask(words));
+        assert_eq!(shown(&reader.read_value()), expected, "{read}");
+    }
+    client.ask("TS.ADD k 1 1");
+    check(client, "TS.READ k - BLOCK 1 2", "[[1 1]]");
+    let refusal = eval(client, "return redis.pcall('ts.read', 'k', 0, 'block', 0, 1)");
+    assert!(refusal.contains("cannot BLOCK"), "{refusal}");
+}
+
+#[test]
+fn a_rule_follows_a_rename_in_a_transaction_and_in_a_script() {
+    let server = TestServer::on("memory:");
+    let client = &mut server.client();
+    fill(client);
+    client.send(b"MULTI\r\nRENAME counts a\r\nRENAMENX a b\r\nEXEC\r\n");
+    client.expect(b"+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n:1\r\n");
+    assert_eq!(eval(client, "return redis.call('rename', 'raw', 'source')"), "OK");
+    client.check("TS.ADD source 3000 1", ":3000\r\n");
+    check(client, "TS.GET b", "[2000 501]");
+}
+
+/// Redis Stack 7.4 has saved the file. It had got the samples of `raw` and `jumps` that this test
+/// computes, and the rules after the third sample. The values of the rules are its answers.
+#[test]
+fn a_file_of_redis_brings_its_series_and_their_rules_go_on() {
+    let directory = Directory::new();
+    let path = directory.path();
+    #[expect(clippy::disallowed_methods, reason = "an operator's directory")]
+    {
+        std::fs::create_dir_all(&path).unwrap();
+        let file = include_bytes!("../fixtures/timeseries-of-redis-stack-7.4.rdb");
+        std::fs::write(format!("{path}/dump.rdb"), file).unwrap();
+    }
+    let server = ChildServer::start(&["--dir", &path]);
+    let client = &mut server.client();
+    until("it has loaded", || info_field(client, "loading") == "0");
+    let samples = |client: &mut Client, key: &str| -> Vec<(i64, f64)> {
+        let sample =
+            |row: &Value| (row.array()[0].integer(), row.array()[1].text().parse().unwrap());
+        client.ask(&format!("TS.RANGE {key} - +")).array().iter().map(sample).collect()
+    };
+    let raw = (99..150_u32).map(|step| {
+        let value = match step % 9 {
+            0 => 1.0 / f64::from(step + 1),
+            _ => f64::from(step * step % 301) / 100.0,
+        };
+        (i64::from(100 * step + step * step % 37), value)
+    });
+    assert_eq!(samples(client, "raw"), Vec::from_iter(raw));
+    let are_close = |one: f64, other: f64| (one / other - 1.0).abs() < 1e-12;
+    let jumps = samples(client, "jumps");
+    assert_eq!(jumps.len(), 40);
+    for (step, (timestamp, value)) in (0..).zip(jumps) {
+        assert_eq!(timestamp, 3_i64.pow(step));
+        assert!(are_close(value, (-1.5_f64).powf(f64::from(step / 2 * 31))), "{step}");
+    }
+    check(client, "TS.GET empty", "[]");
+    check(client, "TS.QUERYINDEX room=hall unit=watt", "[raw]");
+    let settings = ["retentionTime", "duplicatePolicy", "ignoreMaxTimeDiff", "ignoreMaxValDiff"];
+    assert_eq!(settings.map(|it| described(client, "raw", it)), ["5000", "max", "3", "0.5"]);
+    assert_eq!(described(client, "sum", "chunkType"), "uncompressed");
+
+    // The open bucket has samples that have expired.
+    client.check("TS.ADD raw 16500 1", ":16500\r\n");
+    for (aggregator, expected) in [
+        ("min", 0.006_896_551_724_137_931),
+        ("max", 2.98),
+        ("sum", 93.852_956_529_786_64),
+        ("avg", 1.340_756_521_854_094_9),
+        ("count", 70.0),
+        ("first", 0.79),
+        ("last", 2.28),
+        ("range", 2.973_103_448_275_862_3),
+        ("std.p", 0.980_314_275_638_886_3),
+        ("std.s", 0.987_392_448_969_797_4),
+        ("var.p", 0.961_016_079_021_394_3),
+        ("var.s", 0.974_943_848_282_574),
+        ("twa", 1.402_305_528_275_047_4),
+    ] {
+        let buckets = samples(client, aggregator);
+        let is_right = matches!(buckets[..], [(7, _), (8007, it)] if are_close(it, expected));
+        assert!(is_right, "{aggregator}: {buckets:?}");
+    }
 }

@@ -105,6 +105,32 @@ impl Summary {
         }
     }
 
+    /// Replaces the count of the numbers, their sum and the sum of their squares.
+    pub(crate) fn set_sums(&mut self, numbers: u64, sum: f64, squares: f64) {
+        self.statistics = Statistics {
+            numbers,
+            sum,
+            origin: 0.0,
+            deviations: sum,
+            squared_deviations: squares,
+            ..self.statistics
+        };
+    }
+
+    pub(crate) fn set_extremes(&mut self, min: f64, max: f64) {
+        self.statistics = Statistics { min, max, ..self.statistics };
+    }
+
+    /// Replaces the integral up to the last number, and the time at which it begins.
+    pub(crate) fn set_area(&mut self, timestamp: u64, area: f64) {
+        self.first = self.first.map(|first| Sample { timestamp, ..first });
+        self.area = area;
+    }
+
+    pub(crate) fn set_first_value(&mut self, value: f64) {
+        self.first = self.first.map(|first| Sample { value, ..first });
+    }
+
     pub(crate) fn first(&self) -> Option<Sample> {
         self.first
     }

@@ -47,17 +47,17 @@ impl Code {
 }
 
 /// Reads bits. Behind the end it finds zeros.
-pub(super) struct BitReader<'a> {
+pub(crate) struct BitReader<'a> {
     bytes: &'a [u8],
     position: usize,
 }
 
 impl<'a> BitReader<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Self {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, position: 0 }
     }
 
-    pub(super) fn position(&self) -> usize {
+    pub(crate) fn position(&self) -> usize {
         self.position
     }
 
@@ -75,7 +75,7 @@ impl<'a> BitReader<'a> {
 
     /// Takes up to 64 bits.
     #[inline]
-    pub(super) fn take(&mut self, count: u32) -> u64 {
+    pub(crate) fn take(&mut self, count: u32) -> u64 {
         let bits = self.peek() as u64 & mask(count);
         self.position += count as usize;
         bits

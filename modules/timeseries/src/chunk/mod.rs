@@ -13,6 +13,7 @@ mod tests;
 
 use ferrokit_module::Result;
 
+pub(crate) use self::bits::BitReader;
 pub(crate) use self::coder::Coder;
 use crate::errors::{DAMAGED, require};
 use crate::fields::{Fields, Put};

@@ -4,7 +4,7 @@ use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, KeyPlace, Keys, Module};
 
 use super::by_labels::{self, Request};
-use super::{reads, writes};
+use super::{reads, tailing, writes};
 
 /// A change of samples may reach the destinations of rules, which no request names.
 const CHANGES_SAMPLES: Flags = Flags::WRITE
@@ -163,11 +163,14 @@ fn declare_reads(module: &mut Module) {
         .arguments("key:key [debug=DEBUG]")
         .complexity("O(R) for R rules; with DEBUG, O(N) for N samples");
     module
-        .command("ts.read", AtLeast(3), reads::read_from)
-        .flags(Flags::READONLY)
+        .command("ts.read", AtLeast(3), tailing::read)
+        .flags(Flags::READONLY | Flags::BLOCKING)
         .keys(Keys::at(1, Access::READ))
-        .summary("Reads the samples from a timestamp on.")
-        .arguments("key:key from:string [count:integer=MAX_COUNT]")
+        .summary("Reads the samples from a timestamp on, or waits for them.")
+        .arguments(
+            "key:key from:string [block=BLOCK{milliseconds:integer min-count:integer}] \
+             [count:integer=MAX_COUNT]",
+        )
         .complexity(RANGING);
     for (name, is_reversed, summary) in [
         ("ts.range", false, "Reads or aggregates samples, from the earliest on."),

@@ -5,6 +5,8 @@ mod declarations;
 mod range_request;
 mod reads;
 mod replies;
+mod settings;
+mod tailing;
 mod words;
 mod writes;
 
@@ -27,7 +29,7 @@ pub fn fuzz(bytes: &[u8]) {
     _ = Filter::parse(words());
     _ = (Request::range(args, false), Request::get(args), Request::query_labels(args));
     _ = RangeRequest::parse(&mut Words::new(args, 1), true, 2).map(|mut it| it.query(1).is_ok());
-    _ = writes::options(&mut Words::new(args, 1), |_| Ok(false));
+    _ = settings::options(&mut Words::new(args, 1), |_| Ok(false));
     _ = State::parse(bytes).map(|state| state.open_samples());
     if let Some(chunk) = Chunk::parse(&[0; 8], bytes) {
         _ = Encoding::ALL.map(|encoding| chunk.decode(encoding, &mut Vec::new()));

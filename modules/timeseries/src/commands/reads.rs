@@ -2,15 +2,14 @@
 
 use ferrokit_module::{Call, Outcome, Reply};
 
-use super::range_request::{RangeRequest, count};
+use super::range_request::RangeRequest;
 use super::replies::{self, Values, entries, entry, unsigned};
 use super::words::Words;
 use crate::errors::{request_refusals, require};
-use crate::read::{self, Budget, ChunkInfo, Info, Pacer, Query, Rows, join, range_within};
+use crate::read::{self, Budget, ChunkInfo, Info, Pacer, join, range_within};
 
 request_refusals! {
     BAD_NUMKEYS = "numkeys must be a positive integer";
-    BLOCKING = "ferrokit does not support TS.READ with BLOCK; poll without it";
 }
 
 pub(super) async fn get(call: &mut Call<'_>) -> Outcome {
@@ -43,32 +42,6 @@ pub(super) async fn joined_range(call: &mut Call<'_>, is_reversed: bool) -> Outc
     }
     let rows = join(&series, request.query(0)?).await?;
     Values::default().rows(call.reply, &rows, true).await;
-    Ok(())
-}
-
-/// TS.READ.
-pub(super) async fn read_from(call: &mut Call<'_>) -> Outcome {
-    let mut words = Words::new(call.args, 2);
-    let mut query = Query::default();
-    let is_newest = words.take("+");
-    let is_future = !is_newest && words.take("$");
-    if !is_newest && !is_future {
-        query.from = words.start_of_range()?;
-    }
-    if words.take("MAX_COUNT") {
-        query.count = Some(count(&mut words)?);
-    }
-    require(!words.take("BLOCK"), BLOCKING)?;
-    words.end()?;
-    if is_newest || is_future {
-        query = Query { is_reversed: true, count: Some(usize::from(is_newest)), ..query };
-    }
-    let key = call.args.at(1);
-    let rows = match call.db.type_of(key).await? {
-        Some(_) => read::range(&mut call.db, key, &query).await?,
-        None => Rows::new(1),
-    };
-    Values::default().rows(call.reply, &rows, false).await;
     Ok(())
 }
 
@@ -108,10 +81,7 @@ fn write_info(reply: &mut Reply, info: &Info) {
     field(reply, "chunkCount").count(info.chunks);
     field(reply, "chunkSize").integer(settings.chunk_size.into());
     field(reply, "chunkType").status(settings.encoding.name());
-    match settings.duplicate_policy {
-        Some(policy) => field(reply, "duplicatePolicy").status(policy.name()),
-        None => field(reply, "duplicatePolicy").null(),
-    }
+    field(reply, "duplicatePolicy").status(settings.duplicate_policy.unwrap_or_default().name());
     let labels: Vec<_> = info.labels.iter().map(|(name, value)| (name, Some(value))).collect();
     replies::labels(field(reply, "labels"), &labels);
     field(reply, "sourceKey").bulk_or_null(info.source.as_deref());

@@ -1,7 +1,7 @@
 //! [`Words`]: the arguments of a request, taken one after the other.
 
 use ferrokit_module::text::{parse_integer, parse_score};
-use ferrokit_module::{Command, Refusal, Result, shown};
+use ferrokit_module::{Call, Command, Frontend, Refusal, Result, shown};
 
 use crate::aggregate::Aggregator;
 use crate::errors::{self, request_refusals};
@@ -18,12 +18,47 @@ request_refusals! {
 pub(super) struct Words<'a> {
     args: Command<'a>,
     next: usize,
+    /// Set for a write, which may have run on Redis before.
+    frontend: Option<&'a dyn Frontend>,
 }
 
 impl<'a> Words<'a> {
     #[inline]
     pub(super) fn new(args: Command<'a>, first: usize) -> Self {
-        Self { args, next: first }
+        Self { args, next: first, frontend: None }
+    }
+
+    /// The words behind the key of a write.
+    #[inline]
+    pub(super) fn of_write(call: &Call<'a>) -> Self {
+        Self { args: call.args, next: 2, frontend: Some(call.frontend) }
+    }
+
+    /// Whether Redis has accepted these words, so that they must have the same effect here.
+    pub(super) fn is_replayed(&self) -> bool {
+        self.frontend.is_some_and(Frontend::is_replaying)
+    }
+
+    /// The words that are not taken yet.
+    pub(super) fn rest(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        self.args.from(self.next)
+    }
+
+    /// Parses the value of the option whose keyword was just taken. It may be repeated only with the
+    /// same value. Redis goes by the first one.
+    pub(super) fn once<T: PartialEq>(
+        &mut self,
+        option: &mut Option<T>,
+        parse: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<()> {
+        let keyword = self.args.at(self.next - 1);
+        let value = parse(self)?;
+        if option.as_ref().is_some_and(|first| *first != value) && !self.is_replayed() {
+            let keyword = shown(keyword);
+            return Err(Refusal::Text(format!("ERR TSDB: conflicting values of {keyword}").into()));
+        }
+        option.get_or_insert(value);
+        Ok(())
     }
 
     #[inline]

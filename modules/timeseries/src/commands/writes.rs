@@ -1,33 +1,28 @@
 //! The handlers of the commands that write.
 
-use ferrokit_module::{Access, Call, Command, Frontend, Outcome, Refusal, Result};
+use ferrokit_module::{Access, Call, Frontend, Outcome, Refusal, Result};
 
 use super::replies::unsigned;
+use super::settings::{options, policy};
 use super::words::{Words, aggregator};
 use crate::aggregate::Buckets;
-use crate::errors::{self, request_refusals, require};
-use crate::labels::Labels;
-use crate::options::{DuplicatePolicy, Encoding, Ignore, Options};
+use crate::errors::{self, require};
+use crate::options::Options;
 use crate::write::{self, Change, Write};
-
-request_refusals! {
-    UNKNOWN_ENCODING = "unknown ENCODING parameter";
-    UNKNOWN_POLICY = "Unknown DUPLICATE_POLICY";
-}
 
 const CROSS_SLOT: Refusal = Refusal::text("CROSSSLOT Keys in request don't hash to the same slot");
 const FORBIDDEN: Refusal =
     Refusal::text("NOPERM No permissions to access the destination of a compaction rule");
 
 pub(super) async fn create(call: &mut Call<'_>) -> Outcome {
-    let options = options(&mut Words::new(call.args, 2), |_| Ok(false))?;
+    let options = options(&mut Words::of_write(call), |_| Ok(false))?;
     write::create(&mut call.db, call.args.at(1), &options).await?;
     call.reply.ok();
     Ok(())
 }
 
 pub(super) async fn alter(call: &mut Call<'_>) -> Outcome {
-    let options = options(&mut Words::new(call.args, 2), |_| Ok(false))?;
+    let options = options(&mut Words::of_write(call), |_| Ok(false))?;
     write::alter(&mut call.db, call.args.at(1), &options).await?;
     call.reply.ok();
     Ok(())
@@ -40,32 +35,31 @@ pub(super) struct Request {
 }
 
 #[inline]
-pub(super) fn add(args: Command<'_>) -> Result<Request> {
-    let mut words = Words::new(args, 2);
+pub(super) fn add(mut words: Words<'_>) -> Result<Request> {
     let timestamp = words.timestamp()?;
     let value = words.value()?;
     let mut on_duplicate = None;
     let options = options(&mut words, |words| {
         let is_next = words.take("ON_DUPLICATE");
         if is_next {
-            on_duplicate = Some(policy(words)?);
+            words.once(&mut on_duplicate, policy)?;
         }
         Ok(is_next)
     })?;
     Ok(Request { change: Change::Add { timestamp, value, on_duplicate }, if_absent: Some(options) })
 }
 
-pub(super) fn increment(args: Command<'_>, is_decrement: bool) -> Result<Request> {
-    let mut words = Words::new(args, 2);
+pub(super) fn increment(mut words: Words<'_>, is_decrement: bool) -> Result<Request> {
     let amount = words.value()?;
     let mut timestamp = None;
     let options = options(&mut words, |words| {
         let is_next = words.take("TIMESTAMP");
         if is_next {
-            timestamp = words.timestamp()?;
+            words.once(&mut timestamp, Words::timestamp)?;
         }
         Ok(is_next)
     })?;
+    let timestamp = timestamp.flatten();
     let change = match is_decrement {
         true => Change::Decrement { timestamp, subtrahend: amount },
         false => Change::Increment { timestamp, addend: amount },
@@ -73,18 +67,17 @@ pub(super) fn increment(args: Command<'_>, is_decrement: bool) -> Result<Request
     Ok(Request { change, if_absent: Some(options) })
 }
 
-pub(super) fn delete(args: Command<'_>) -> Result<Request> {
-    let mut words = Words::new(args, 2);
+pub(super) fn delete(mut words: Words<'_>) -> Result<Request> {
     let change = Change::Delete { from: words.start_of_range()?, to: words.end_of_range()? };
     Ok(Request { change, if_absent: None })
 }
 
 /// The handler of a command that changes one series.
 pub(super) fn changing(
-    parse: impl Fn(Command<'_>) -> Result<Request> + Send + Sync + 'static,
+    parse: impl Fn(Words<'_>) -> Result<Request> + Send + Sync + 'static,
 ) -> impl AsyncFn(&mut Call<'_>) -> Outcome + Send + Sync + 'static {
     async move |call| {
-        let Request { change, if_absent } = &parse(call.args)?;
+        let Request { change, if_absent } = &parse(Words::of_write(call))?;
         let frontend = call.frontend;
         let admit = |source: &[u8], destination: &[u8]| admit(frontend, source, destination);
         let write = Write { key: call.args.at(1), change: *change, if_absent: if_absent.as_ref() };
@@ -152,53 +145,4 @@ pub(super) async fn delete_rule(call: &mut Call<'_>) -> Outcome {
     write::delete_rule(&mut call.db, call.args.at(1), call.args.at(2)).await?;
     call.reply.ok();
     Ok(())
-}
-
-/// Takes all remaining words. `take_own` returns whether it has taken an option of its command.
-#[inline]
-pub(super) fn options(
-    words: &mut Words<'_>,
-    mut take_own: impl FnMut(&mut Words<'_>) -> Result<bool>,
-) -> Result<Options> {
-    let mut options = Options::NONE;
-    while words.peek().is_some() {
-        if !take_own(words)? {
-            take_option(words, &mut options)?;
-        }
-    }
-    Ok(options)
-}
-
-fn take_option(words: &mut Words<'_>, options: &mut Options) -> Result<()> {
-    if words.take("RETENTION") {
-        options.retention = Some(words.unsigned(errors::BAD_RETENTION)?);
-    } else if words.take("ENCODING") {
-        options.encoding = Some(words.choice(&Encoding::ALL, Encoding::name, UNKNOWN_ENCODING)?);
-    } else if words.take("UNCOMPRESSED") {
-        // Older clients send the encoding without its keyword.
-        options.encoding = Some(Encoding::Uncompressed);
-    } else if words.take("COMPRESSED") {
-        options.encoding = Some(Encoding::Compressed);
-    } else if words.take("CHUNK_SIZE") {
-        let size = words.unsigned(errors::BAD_CHUNK_SIZE)?;
-        options.chunk_size = Some(size.try_into().map_err(|_| errors::BAD_CHUNK_SIZE)?);
-    } else if words.take("DUPLICATE_POLICY") {
-        options.duplicate_policy = Some(policy(words)?);
-    } else if words.take("IGNORE") {
-        let max_time_diff = words.unsigned(errors::BAD_IGNORE)?;
-        let max_value_diff = words.number(errors::BAD_IGNORE)?;
-        options.ignore = Some(Ignore { max_time_diff, max_value_diff });
-    } else if words.take("LABELS") {
-        let rest = words.until(&[]);
-        let (pairs, odd) = rest.as_chunks();
-        require(odd.is_empty(), errors::BAD_LABELS)?;
-        options.labels = Some(Labels::new(pairs.iter().map(|[name, value]| (name, value)))?);
-    } else {
-        return Err(words.unknown());
-    }
-    Ok(())
-}
-
-fn policy(words: &mut Words<'_>) -> Result<DuplicatePolicy> {
-    words.choice(&DuplicatePolicy::ALL, DuplicatePolicy::name, UNKNOWN_POLICY)
 }

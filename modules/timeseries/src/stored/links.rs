@@ -1,7 +1,7 @@
 //! [`Links`]: the rules of which a series is the source or the destination.
 //!
 //! Both sides of a rule store its random id and the other's key. The rule holds only while they
-//! agree, so nothing needs to follow a key that is renamed, replaced or removed.
+//! agree, so nothing needs to follow a key that is replaced or removed. RENAME changes the other side.
 
 use crate::aggregate::{Aggregator, Bucket, Buckets, Neighbours, Summary};
 use crate::fields::{Fields, Put};
@@ -123,6 +123,20 @@ impl Link {
 impl Links {
     /// Each write of the series reads them.
     pub(crate) const BYTES_MAX: usize = 32 << 10;
+    /// More rules than this cannot fit.
+    pub(crate) const RULES_MAX: usize = Self::BYTES_MAX / 128;
+
+    /// Follows a series to its new key. Returns whether there is a link to it.
+    pub(crate) fn rename(&mut self, from: &[u8], to: &[u8]) -> bool {
+        let destinations = self.rules.iter_mut().map(|rule| &mut rule.destination);
+        let link = self.source.iter_mut().chain(destinations).find(|link| link.key == from);
+        let Some(link) = link else { return false };
+        link.key = to.to_vec();
+        let id = link.id;
+        // Another destination may have had the new key.
+        self.rules.retain(|rule| rule.destination.key != to || rule.destination.id == id);
+        true
+    }
 
     #[inline]
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {

@@ -8,6 +8,7 @@
 
 mod cursor;
 mod header;
+mod import;
 mod links;
 mod state;
 mod tree;

@@ -5,7 +5,7 @@
 //! ```
 
 use ferrokit_module::Result;
-use ferrokit_module::types::ValueReader;
+use ferrokit_module::types::{ValueReader, ValueWriter};
 
 use super::header::{Header, StateParts};
 use super::links::Links;
@@ -48,6 +48,31 @@ impl State {
         out.put_string(&links);
         out.put(&self.open.buffer);
         out
+    }
+
+    /// Adds a sample that is later than all others.
+    pub(super) async fn append(
+        &mut self,
+        value: &mut ValueWriter<'_>,
+        sample: Sample,
+    ) -> Result<()> {
+        match self.header.newest.replace(sample) {
+            Some(previous) => self.push(value, previous).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Adds a sample to the open chunk, which is sealed first if it is full.
+    pub(super) async fn push(&mut self, value: &mut ValueWriter<'_>, sample: Sample) -> Result<()> {
+        let Self { header, open, .. } = self;
+        while !open.push(sample, &header.settings) {
+            let chunk = open.as_chunk();
+            value.tree_put(&chunk.start.to_be_bytes(), &chunk.value()).await?;
+            header.sealed_samples += u64::from(chunk.count);
+            header.oldest_end = header.oldest_end.min(chunk.end);
+            open.clear();
+        }
+        Ok(())
     }
 
     pub(crate) fn open_samples(&self) -> Result<Vec<Sample>> {

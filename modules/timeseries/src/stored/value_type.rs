@@ -1,14 +1,15 @@
-//! [`TimeSeries`]: the type of values, with what COPY and RESTORE do.
+//! [`TimeSeries`]: the type of values, with what COPY, RENAME and RESTORE do.
 
 use ferrokit_module::types::{DumpError, PayloadReader, TypeName, ValueType, ValueWriter};
 use ferrokit_module::{Result, pace};
 
+use super::import::{self, import};
 use super::labels_of;
 use super::links::Links;
 use super::state::State;
 use super::tree::visit_chunks;
 use crate::chunk::{Chunk, Coder};
-use crate::errors::{DAMAGED, FOREIGN_PAYLOAD, require};
+use crate::errors::{DAMAGED, require};
 
 /// RESTORE decodes so many chunks between two pauses.
 const CHECKED_AT_ONCE: usize = 16;
@@ -23,7 +24,7 @@ impl ValueType for TimeSeries {
     const IS_STATE_FOLLOWED: bool = false;
     /// Far above the versions of RedisTimeSeries, whose payloads have another form.
     const PAYLOAD_VERSION: u16 = 1000;
-    const OLDEST_PAYLOAD_VERSION: u16 = 1000;
+    const OLDEST_PAYLOAD_VERSION: u16 = import::OLDEST_VERSION;
 
     /// Keeps the links, because RDB files are loaded this way. They hold only under the old names.
     async fn restore(
@@ -31,7 +32,9 @@ impl ValueType for TimeSeries {
         payload: &mut PayloadReader<'_>,
         value: &mut ValueWriter<'_>,
     ) -> Result<()> {
-        require(payload.version() == Self::PAYLOAD_VERSION, FOREIGN_PAYLOAD)?;
+        if payload.version() < Self::PAYLOAD_VERSION {
+            return import(payload, value).await;
+        }
         value.restore_parts(payload).await?;
         check(value).await.map_err(|refusal| match refusal {
             ferrokit_module::Refusal::Text(_) => DumpError::Format.into(),
@@ -44,6 +47,20 @@ impl ValueType for TimeSeries {
         let state = State { links: Links::default(), ..State::of(copy)? };
         copy.set_state(&state.encode());
         Ok(())
+    }
+
+    fn linked_keys(&self, state: &[u8]) -> Vec<Vec<u8>> {
+        let Links { source, rules } = State::parse(state).map(|it| it.links).unwrap_or_default();
+        let destinations = rules.into_iter().map(|rule| rule.destination);
+        source.into_iter().chain(destinations).map(|link| link.key).collect()
+    }
+
+    /// A rule ends if the new key does not fit into the links.
+    fn relink(&self, state: &[u8], from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
+        let mut state = State::parse(state)?;
+        let is_renamed = state.links.rename(from, to);
+        let fits = state.links.encode().len() <= Links::BYTES_MAX;
+        (is_renamed && fits).then(|| state.encode())
     }
 }
 

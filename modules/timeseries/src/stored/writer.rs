@@ -71,9 +71,7 @@ impl<'c> Writer<'c> {
 
     /// Adds a sample that is later than all others.
     pub(crate) async fn append(&mut self, sample: Sample) -> Result<()> {
-        if let Some(previous) = self.state.header.newest.replace(sample) {
-            self.push(previous).await?;
-        }
+        self.state.append(&mut self.value, sample).await?;
         if self.state.header.has_expired_chunk() {
             self.remove_sealed(&(0..=self.state.header.cutoff() - 1), Edges::Kept).await?;
         }
@@ -137,24 +135,11 @@ impl<'c> Writer<'c> {
         }
     }
 
-    /// Adds a sample to the open chunk, which is sealed first if it is full.
-    async fn push(&mut self, sample: Sample) -> Result<()> {
-        let State { header, open, .. } = &mut self.state;
-        while !open.push(sample, &header.settings) {
-            let chunk = open.as_chunk();
-            self.value.tree_put(&chunk.start.to_be_bytes(), &chunk.value()).await?;
-            header.sealed_samples += u64::from(chunk.count);
-            header.oldest_end = header.oldest_end.min(chunk.end);
-            open.clear();
-        }
-        Ok(())
-    }
-
     async fn replace_open(&mut self, samples: &[Sample]) -> Result<()> {
         self.state.open.clear();
         for sample in samples {
             if !self.state.open.push(*sample, &self.state.header.settings) {
-                self.push(*sample).await?;
+                self.state.push(&mut self.value, *sample).await?;
             }
         }
         Ok(())

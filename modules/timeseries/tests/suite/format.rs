@@ -80,10 +80,10 @@ fn forge<const VERSION: u16>() -> Case {
 }
 
 #[test]
-fn a_payload_of_the_original_module_is_refused() {
-    let forge = forge::<8>();
+fn a_payload_of_an_early_version_of_the_original_module_is_refused() {
+    let forge = forge::<2>();
     let make = async |db: &mut Db<'_>| {
-        let mut value = db.write_value::<Forgery<8>>(b"key").await?;
+        let mut value = db.write_value::<Forgery<2>>(b"key").await?;
         value.set_state(b"any");
         value.commit("set").await
     };

@@ -5,6 +5,7 @@
 mod case;
 mod causes;
 mod format;
+mod import;
 mod labels;
 mod model;
 mod reference;

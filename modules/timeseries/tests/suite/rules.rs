@@ -34,9 +34,8 @@ fn copy(case: &Case, from: &str, to: &str) {
 
 #[test]
 fn a_rule_never_writes_into_what_has_taken_the_place_of_its_destination() {
-    let removals: [fn(&Case); 5] = [
+    let removals: [fn(&Case); 4] = [
         |case| _ = case.run(async |db| db.delete(&[b"sums"]).await).unwrap(),
-        |case| rename(case, "sums", "elsewhere"),
         |case| {
             let at = UnixMillis(case.store.now().0 + 5);
             case.run(async |db| db.expire(b"sums", at, Default::default()).await).unwrap();
@@ -51,6 +50,7 @@ fn a_rule_never_writes_into_what_has_taken_the_place_of_its_destination() {
             case.create("other sums", &Options::NONE);
             case.create_rule("other raw", "other sums", Aggregator::Sum, tens()).unwrap();
             rename(case, "other sums", "sums");
+            case.run(async |db| db.delete(&[b"other raw"]).await).unwrap();
         },
     ];
     for (index, remove) in removals.into_iter().enumerate() {
@@ -77,20 +77,73 @@ fn a_destination_of_another_type_ends_the_rule_and_stays() {
 }
 
 #[test]
-fn a_source_under_another_name_has_no_rules() {
-    let doubles: [fn(&Case); 3] = [
+fn a_double_of_the_source_has_no_rules() {
+    let doubles: [fn(&Case); 2] = [
         |case| copy(case, "raw", "double"),
-        |case| rename(case, "raw", "double"),
         |case| _ = case.restore("double", &case.dump("raw")).unwrap(),
     ];
-    for (make_double, source) in doubles.into_iter().zip([Some("raw"), None, Some("raw")]) {
+    for make_double in doubles {
         let case = with_rule();
         make_double(&case);
-        assert_eq!(case.info("double").rules, []);
-        case.add("double", 10, 5.0);
+        rename(&case, "double", "renamed");
+        assert_eq!(case.info("renamed").rules, []);
+        case.add("renamed", 10, 5.0);
         assert_eq!(case.samples("sums"), []);
-        assert_eq!(case.info("sums").source.as_deref(), source.map(str::as_bytes));
+        assert_eq!(case.info("sums").source.unwrap(), b"raw");
     }
+}
+
+#[test]
+fn a_rule_follows_both_of_its_series_to_their_new_keys() {
+    let case = with_rule();
+    rename(&case, "raw", "source");
+    rename(&case, "sums", "raw");
+    case.create("sums", &Options::NONE);
+    assert_eq!(case.info("raw").source.unwrap(), b"source");
+    case.add("source", 10, 5.0);
+    assert_eq!(case.samples("raw"), [(0, 3.0)]);
+    assert_eq!(case.samples("sums"), []);
+}
+
+#[test]
+fn a_rename_ends_the_rule_of_the_series_that_it_replaces() {
+    let case = with_rule();
+    case.create("counts", &Options::NONE);
+    case.create_rule("raw", "counts", Aggregator::Count, tens()).unwrap();
+    case.add("raw", 3, 7.0);
+    rename(&case, "counts", "sums");
+    rename(&case, "sums", "last");
+    case.add("raw", 10, 5.0);
+    assert_eq!(case.samples("last"), [(0, 1.0)]);
+    assert_eq!(case.info("raw").rules.len(), 1);
+
+    rename(&case, "raw", "last");
+    assert_eq!(case.info("last").rules, []);
+    case.add("last", 20, 6.0);
+    assert_eq!(case.samples("last").len(), 5);
+}
+
+#[test]
+fn no_bucket_is_lost_while_the_destination_is_renamed() {
+    let case = with_rule();
+    let store = &case.store;
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut tally = Tally::default();
+            let mut db = store.db(KeyspaceId(0), ClientId(1), &mut tally);
+            for _ in 0..100 {
+                block_on(db.rename(b"sums", b"away", false)).unwrap();
+                block_on(db.rename(b"away", b"sums", false)).unwrap();
+            }
+        });
+        let mut tally = Tally::default();
+        let mut db = store.db(KeyspaceId(0), ClientId(2), &mut tally);
+        for bucket in 1..=200 {
+            let write = Write { key: b"raw", change: sample(10 * bucket, 1.0), if_absent: None };
+            block_on(series::apply(&mut db, write, &any_key)).unwrap();
+        }
+    });
+    assert_eq!(case.samples("sums").len(), 200);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Queries by labels cover all shards, and a rule moves with its slot.
 
 use super::*;
+use crate::timeseries::waiting;
 
 fn keys(member: &Member) -> Vec<String> {
     member.ask("TS.QUERYINDEX unit=watt").array().iter().map(|it| it.text().to_owned()).collect()
@@ -27,7 +28,9 @@ fn a_query_finds_each_series_once_before_and_after_a_slot_move() {
         }
     };
     check();
+    let mut reader = waiting(|| low.client(), "TS.READ {b}raw $ BLOCK 0 1");
     low.give(&format!("{0} {0}", LOW.1), &high);
+    assert_eq!(reader.read_value(), high.moved(LOW.1));
     await_same_epoch(&low, &high);
     check();
     assert_eq!(high.ask("TS.ADD {b}raw 5000 1"), Value::Integer(5000));

@@ -153,3 +153,18 @@ fn clients_cannot_use_these_forms_and_malformed_ones_are_named() {
         place_with(sent).expect("import sent.aof", 1, "fails here");
     }
 }
+
+#[test]
+#[cfg(all(feature = "json", feature = "timeseries"))]
+fn documents_and_series_get_what_the_modules_of_redis_have_made_of_a_command() {
+    let sent = r#"JSON.SET j $ {"a":1,"b":[2,3]}
+        JSON.MERGE j $.a null
+        JSON.ARRPOP j FORMAT EXPAND $.b
+        TS.CREATE s LABELS a b retention 5 RETENTION 500 odd
+        TS.MADD s 1 1 s 100 2"#;
+    let series = "s a b retention 5 RETENTION 500 100 2";
+    check(
+        sent,
+        &[("JSON.GET j", r#"{"a":null,"b":[2]}"#), ("TS.MRANGE - + WITHLABELS FILTER a=b", series)],
+    );
+}

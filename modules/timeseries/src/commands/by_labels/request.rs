@@ -31,9 +31,7 @@ pub(crate) struct Request {
 }
 
 /// The labels in the reply.
-#[derive(Default)]
 pub(super) enum Shown {
-    #[default]
     None,
     All,
     Selected(Vec<Vec<u8>>),
@@ -51,9 +49,10 @@ pub(super) enum Form {
 
 /// The options that TS.MGET and TS.MRANGE share.
 #[derive(Default)]
-struct Common {
-    filter: Option<Filter>,
-    shown: Shown,
+struct Common<'a> {
+    expressions: Option<Vec<&'a [u8]>>,
+    has_all_labels: bool,
+    selected: Option<Vec<&'a [u8]>>,
 }
 
 impl Request {
@@ -99,7 +98,7 @@ impl Request {
             if words.take("EXCLUDEEMPTY") {
                 excludes_empty = true;
             } else if words.take("GROUPBY") {
-                grouping = Some((words.word()?.to_vec(), reducer(&mut words)?));
+                words.once(&mut grouping, |words| Ok((words.word()?.to_vec(), reducer(words)?)))?;
             } else if !common.take_option(&mut words)? {
                 range.take_option(&mut words)?;
             }
@@ -123,21 +122,17 @@ impl Request {
     }
 }
 
-impl Common {
+impl<'a> Common<'a> {
     /// Returns whether the next option is one of these.
-    fn take_option(&mut self, words: &mut Words<'_>) -> Result<bool> {
-        let keywords = || [&KEYWORDS[..], &OWN_KEYWORDS].concat();
+    fn take_option(&mut self, words: &mut Words<'a>) -> Result<bool> {
+        let list =
+            |words: &mut Words<'a>| Ok(words.until(&[&KEYWORDS[..], &OWN_KEYWORDS].concat()));
         if words.take("FILTER") {
-            self.filter = Some(Filter::parse(words.until(&keywords()))?);
+            words.once(&mut self.expressions, list)?;
         } else if words.take("WITHLABELS") {
-            require(!matches!(self.shown, Shown::Selected(_)), BOTH_LABELS)?;
-            self.shown = Shown::All;
+            self.has_all_labels = true;
         } else if words.take("SELECTED_LABELS") {
-            require(!matches!(self.shown, Shown::All), BOTH_LABELS)?;
-            let names = words.until(&keywords());
-            require(!names.is_empty(), NO_SELECTED)?;
-            require(names.len() <= SELECTED_MAX, MANY_SELECTED)?;
-            self.shown = Shown::Selected(names.into_iter().map(<[u8]>::to_vec).collect());
+            words.once(&mut self.selected, list)?;
         } else {
             return Ok(false);
         }
@@ -145,7 +140,17 @@ impl Common {
     }
 
     fn into_request(self, form: Form) -> Result<Request> {
-        Ok(Request { filter: self.filter.ok_or(NO_FILTER)?, shown: self.shown, form })
+        let shown = match self.selected {
+            Some(names) => {
+                require(!self.has_all_labels, BOTH_LABELS)?;
+                require(!names.is_empty(), NO_SELECTED)?;
+                require(names.len() <= SELECTED_MAX, MANY_SELECTED)?;
+                Shown::Selected(names.into_iter().map(<[u8]>::to_vec).collect())
+            }
+            None if self.has_all_labels => Shown::All,
+            None => Shown::None,
+        };
+        Ok(Request { filter: Filter::parse(self.expressions.ok_or(NO_FILTER)?)?, shown, form })
     }
 }
 
