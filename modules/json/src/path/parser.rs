@@ -19,7 +19,6 @@ pub(super) struct PathParser<'t> {
     /// The filters, parentheses and negations around the position.
     pub(super) depth: usize,
     pub(super) is_in_filter: bool,
-    /// A legacy path has no functions, so its names may end with a tilde.
     is_legacy: bool,
     pub(super) patterns: usize,
     pub(super) methods: usize,
@@ -115,18 +114,11 @@ impl<'t> PathParser<'t> {
     /// Reads what follows a dot.
     fn shorthand(&mut self) -> Result<Selector> {
         let is_nested = self.depth > 0;
-        let mut name = self.scanner.take_while(|byte| match byte {
+        let name = self.scanner.take_while(|byte| match byte {
             ..=b' ' | b'.' | b'[' | b']' | b'(' | b')' => false,
             b'=' | b'!' | b'<' | b'>' | b'&' | b'|' | b',' => !is_nested,
             _ => true,
         });
-        // A tilde at the end is an operator.
-        while let [start @ .., b'~'] = name
-            && (is_nested || !self.is_legacy)
-        {
-            name = start;
-            self.scanner.position -= 1;
-        }
         match name {
             b"" => Err(self.refusal("expected a name")),
             b"*" => Ok(Selector::Wildcard),

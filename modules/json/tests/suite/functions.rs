@@ -5,7 +5,7 @@ use ferrokit_module::{Db, Result};
 
 use crate::{Case, KEY, array_of};
 
-const DOCUMENT: &str = r#"{"a":7,"b":-2.5,"name":"Zoë","a~b":1,"size":4,"digits":[3,1,2],"none":[],
+const DOCUMENT: &str = r#"{"a":7,"b":-2.5,"name":"Zoë","a~":1,"size":4,"digits":[3,1,2],"none":[],
     "box":{"w":1,"h":2},"most":9223372036854775807,
     "items":[{"id":1,"tags":["x","y"],"text":"tea"},{"id":2,"tags":["y","z"],"text":"steam"},
              {"id":3,"tags":[],"text":""}]}"#;
@@ -34,9 +34,9 @@ fn a_path_computes_values() {
         ("$.absent.count()", "[0]"),
         ("value($.a)", "[7]"),
         ("value($..id)", "[]"),
-        ("$.box~", r#"["w","h"]"#),
-        ("$.digits~", "[]"),
-        ("$.a~b", "[1]"),
+        ("$['box']~", r#"["w","h"]"#),
+        ("$['digits']~", "[]"),
+        ("$.a~", "[1]"),
         ("$.items[0,1].keys().count()", "[6]"),
         ("$.box.keys().last()", r#"["h"]"#),
         ("$.b.abs()", "[2.5]"),
@@ -114,7 +114,7 @@ fn functions_look_into_long_values() {
 
 #[test]
 fn expressions_have_limits_and_name_nothing_to_change() {
-    for path in ["$.a +", "$.box~.w", "$.box~~", "$.box.keys()~", "$.a.unknown()", "$.a + @.b"] {
+    for path in ["$.a +", "$['box']~.w", "$['box']~~", "$.box.keys()~", "$.a.unknown()", "$.a + @.b"] {
         assert!(Path::parse(path).is_err(), "{path}");
     }
     for opening in ["(", "- ", "abs("] {
