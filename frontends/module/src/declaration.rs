@@ -256,6 +256,12 @@ impl Declaration {
             (KeyPlace::Range { first, .. }, Arity::AtLeast(_)) => first < words,
             _ => false,
         };
+        let has_one_key = matches!(
+            self.keys[..],
+            [Keys { place: KeyPlace::Range { first: 1, last: 0, .. }, .. }]
+        );
+        let may_combine =
+            has_one_key && self.arity.least() > 1 && self.flags.contains(Flags::LOCKS_ITSELF);
         if words > 2 || !self.name.split('|').all(is_name) {
             Some("a name is printable ASCII in lower case, with at most one '|'")
         } else if self.arity.least() < words {
@@ -264,6 +270,8 @@ impl Declaration {
             Some("the index of a key must count the name, and lie within the arity")
         } else if self.flags.contains(Flags::WRITE | Flags::READONLY) {
             Some("it cannot have both Flags::WRITE and Flags::READONLY")
+        } else if self.flags.contains(Flags::COMBINES) && !may_combine {
+            Some("Flags::COMBINES needs Flags::LOCKS_ITSELF, and argument 1 as the only key")
         } else if self.flags.contains(Flags::LOADING)
             && self.flags.intersects(Flags::WRITE | Flags::READONLY)
         {
@@ -303,6 +311,7 @@ mod tests {
         for name in ["", "A.B", "a b", "a|", "a|b|c"] {
             assert!(fault_of(name, |_| {}).contains("lower case"), "{name}");
         }
+        assert!(fault_of("a", |it| _ = it.flags(Flags::COMBINES)).contains("only key"));
         assert!(fault_of("a|b", |it| it.arity = Arity::AtLeast(1)).contains("arity"));
         for index in [0, 2] {
             assert!(

@@ -57,6 +57,10 @@ bitflags! {
         /// In a cluster it is about the data of all shards; see [`Reach`](crate::Reach). With several
         /// shards, transactions and scripts cannot run it.
         const ALL_SHARDS = 1 << 22;
+        /// Its handler opens the value at argument 1 once, and does nothing else. So the commands of
+        /// one round on a busy key can share the lock, the pages and the write. It needs
+        /// `LOCKS_ITSELF`.
+        const COMBINES = 1 << 23;
     }
 
     /// The ACL categories, in the order of COMMAND INFO.
@@ -112,6 +116,16 @@ bitflags! {
         const TIMESERIES = 1 << 23;
         /// Vector sets.
         const VECTORSET = 1 << 24;
+        /// Bloom filters.
+        const BLOOM = 1 << 26;
+        /// Cuckoo filters.
+        const CUCKOO = 1 << 27;
+        /// Count-min sketches.
+        const CMS = 1 << 28;
+        /// Top-k sketches.
+        const TOPK = 1 << 29;
+        /// t-digests.
+        const TDIGEST = 1 << 30;
     }
 
     /// How a command uses a key: one of the first four, and any of the others.
@@ -145,7 +159,7 @@ impl Flags {
     pub fn names(self) -> impl Iterator<Item = String> {
         let own =
             Self::UNDECLARED_KEYS | Self::LOCKS_ITSELF | Self::CHECKS_ACCESS | Self::ALL_SHARDS;
-        let shown = self - Self::MAY_REPLICATE - own;
+        let shown = self - Self::MAY_REPLICATE - Self::COMBINES - own;
         shown.iter_names().map(|(name, _)| name.to_ascii_lowercase())
     }
 }

@@ -6,7 +6,7 @@
 use super::catalog::Catalog;
 
 const NAMES: &str = "
-    @array @bloom @cms @cuckoo @tdigest @topk
+    @array
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset
     arnext arop arring arscan arseek arset
     client|capa client|import-source

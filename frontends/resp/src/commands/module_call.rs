@@ -42,7 +42,7 @@ pub(super) async fn run(cx: &mut Context<'_>, handler: &dyn Handler) -> Outcome 
     let resumed = resumption.map(|it| it.state);
     let sequel = match keys {
         None => {
-            let call = Call::new(args, cx.db.at(cx.session.keyspace), cx.reply);
+            let call = Call::new(args, cx.db.reborrow(), cx.reply);
             let call = call.served_by(&frontend, reach).waiting(may_wait, resumed);
             run_checked(entry, handler, call).await?
         }

@@ -27,7 +27,8 @@ pub(crate) enum Sharing<'s> {
 /// Whether a request may take part in a combined write of its first argument.
 #[inline]
 pub(crate) fn may_combine(services: &Services, session: &Session, entry: &CommandEntry) -> bool {
-    entry.treatment.contains(Treatment::COMBINES)
+    (entry.treatment.contains(Treatment::COMBINES)
+        || entry.flags.contains(Flags::COMBINES | Flags::WRITE))
         && session.is_authenticated
         && !needs_single_commands(services, session)
         // An eviction could wait for the key that the write holds.
@@ -37,7 +38,8 @@ pub(crate) fn may_combine(services: &Services, session: &Session, entry: &Comman
 /// Whether a request probably reads the collection that is its first argument.
 #[inline]
 pub(crate) fn reads_collection(entry: &CommandEntry) -> bool {
-    entry.flags.contains(Flags::READONLY) && entry.categories.intersects(COLLECTIONS)
+    entry.flags.contains(Flags::READONLY)
+        && (entry.categories.intersects(COLLECTIONS) || entry.flags.contains(Flags::COMBINES))
 }
 
 /// Guesses the element that a write of a collection changes. A wrong guess costs only a read.

@@ -1,6 +1,7 @@
 //! How a [`Collection`] uses the [pages](crate::drafts::ResidentPages) that earlier writes have left.
 
 use super::Collection;
+use super::sections::TABLE;
 use crate::layout::kind::Kind;
 use crate::layout::value::Type;
 
@@ -11,8 +12,10 @@ impl Collection<'_> {
     pub(super) fn take_resident(&mut self) {
         let store = self.db.store;
         let header = &self.draft.header;
-        let is_scattered =
-            matches!(self.kind, Kind::Builtin(Type::Hash | Type::Set | Type::SortedSet));
+        let is_scattered = match self.kind {
+            Kind::Module(_) => header.sections[TABLE.0].shape > 0,
+            kind => matches!(kind, Kind::Builtin(Type::Hash | Type::Set | Type::SortedSet)),
+        };
         let Some(id) = header.pages().filter(|_| is_scattered && self.claim.is_some()) else {
             return;
         };

@@ -56,6 +56,15 @@ impl Db<'_> {
         self.replace_collection(key, Kind::Module(T::NAME)).await.map(ValueWriter::new)
     }
 
+    /// This view, for the handler of a module. Unlike [`at`](Self::at), it keeps what the command
+    /// shares with others on its key.
+    #[inline]
+    pub fn reborrow(&mut self) -> Db<'_> {
+        let (mut db, sharing) = self.split_sharing();
+        db.sharing = sharing;
+        db
+    }
+
     /// TYPE: `None` if the key is absent. Does not count as an access, a hit or a miss.
     ///
     /// # Errors
