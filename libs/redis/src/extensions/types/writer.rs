@@ -142,8 +142,9 @@ impl<'c> ValueWriter<'c> {
         if self.incomplete_changes > 0 { Err(INCOMPLETE) } else { Ok(self.reader.collection) }
     }
 
-    /// Moves the pages of a new value to the engine, if it has grown too large to hold.
-    pub(super) async fn write_ahead(&mut self) -> Result<()> {
+    /// Moves the pages of a new value to the engine, if it has grown too large to hold. No reader
+    /// sees them before the commit. Call it now and then while filling a value of any size.
+    pub async fn write_ahead(&mut self) -> Result<()> {
         self.begin_change().await.write_ahead().await?;
         self.end_change(())
     }

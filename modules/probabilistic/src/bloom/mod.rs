@@ -1,0 +1,163 @@
+//! Bloom filters: sets that never forget an item, and claim a few that they were not given.
+
+mod blocked;
+mod classic;
+mod fingerprints;
+mod sizing;
+mod state;
+mod transfer;
+
+use ferrokit_module::types::{ValueReader, ValueWriter};
+use ferrokit_module::{Db, Result};
+
+use self::state::{Shape, State};
+pub(crate) use self::transfer::fuzz;
+pub use self::transfer::{BloomFilter, load_chunk};
+use crate::Added;
+use crate::errors::{FILTER_EXISTS, require};
+
+/// A higher error rate is treated as this one, as in Redis.
+pub const ERROR_RATE_MAX: f64 = 0.25;
+
+/// The settings of a new filter. The defaults are those of Redis.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Options {
+    /// The share of absent items that the filter may claim, also after it has grown.
+    pub error_rate: f64,
+    /// The items that it is made for.
+    pub capacity: u64,
+    /// Each step of growth is so many times the one before. With 0 the filter does not grow.
+    pub expansion: u32,
+    /// How it places its bits.
+    pub layout: Layout,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { error_rate: 0.01, capacity: 100, expansion: 2, layout: Layout::Blocked }
+    }
+}
+
+/// How a filter places its bits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Layout {
+    /// An item costs one page, and two once the filter has grown.
+    Blocked,
+    /// As Redis does, so that both give the same answers and can exchange chunks. An item costs a page
+    /// for each of its bits, in each sub-filter.
+    Classic,
+}
+
+/// The figures of a filter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Info {
+    /// The items that it takes before its next step of growth.
+    pub capacity: u64,
+    /// The bytes of its bits and fingerprints. Blocks of zeros are counted, but not stored.
+    pub bytes: u64,
+    /// One more than its steps of growth.
+    pub filters: u64,
+    /// The items that were new to it.
+    pub items: u64,
+    /// See [`Options::expansion`].
+    pub expansion: u32,
+    /// How it places its bits.
+    pub layout: Layout,
+}
+
+/// BF.RESERVE: makes an empty filter, in the same time at any capacity.
+///
+/// # Errors
+/// The key exists; an option is out of range.
+pub async fn create(db: &mut Db<'_>, key: &[u8], options: &Options) -> Result<()> {
+    let state = State::new(options)?;
+    let mut value = db.write_value::<BloomFilter>(key).await?;
+    require(!value.exists(), FILTER_EXISTS)?;
+    value.set_state(&state.encode().0);
+    value.commit("bf.reserve").await
+}
+
+/// A filter that is open for reading.
+pub struct Reader<'c> {
+    value: ValueReader<'c>,
+    /// `None` if the key is absent.
+    state: Option<State>,
+}
+
+impl<'c> Reader<'c> {
+    /// Opens a filter. An absent one contains nothing.
+    #[inline]
+    pub async fn open(db: &'c mut Db<'_>, key: &'c [u8]) -> Result<Self> {
+        let value = db.read_value::<BloomFilter>(key).await?;
+        let state = value.exists().then(|| State::of(&value)).transpose()?;
+        Ok(Self { value, state })
+    }
+
+    /// BF.EXISTS: whether an item may have been added.
+    #[inline]
+    pub async fn contains(&mut self, item: &[u8]) -> Result<bool> {
+        match self.state.as_ref().map(|state| &state.shape) {
+            None => Ok(false),
+            Some(Shape::Blocked(blocked)) => blocked.contains(&mut self.value, item).await,
+            Some(Shape::Classic(chain)) => Box::pin(chain.contains(&mut self.value, item)).await,
+        }
+    }
+
+    /// BF.INFO: `None` if the key is absent.
+    pub fn info(&self) -> Option<Info> {
+        self.state.as_ref().map(State::info)
+    }
+
+    /// BF.DEBUG: a line for each part.
+    pub(crate) fn describe(&self) -> Option<Vec<String>> {
+        self.state.as_ref().map(|state| match &state.shape {
+            Shape::Blocked(blocked) => blocked.describe(),
+            Shape::Classic(chain) => chain.describe(),
+        })
+    }
+}
+
+/// A filter that is open for additions.
+pub struct Writer<'c> {
+    value: ValueWriter<'c>,
+    state: State,
+    is_changed: bool,
+}
+
+impl<'c> Writer<'c> {
+    /// Opens a filter. If the key is absent, `if_absent` gives the options of a new one, or an error.
+    #[inline]
+    pub async fn open(
+        db: &'c mut Db<'_>,
+        key: &'c [u8],
+        if_absent: impl FnOnce() -> Result<Options>,
+    ) -> Result<Self> {
+        let value = db.write_value::<BloomFilter>(key).await?;
+        let is_changed = !value.exists();
+        let state = if value.exists() { State::of(&value)? } else { State::new(&if_absent()?)? };
+        Ok(Self { value, state, is_changed })
+    }
+
+    /// BF.ADD.
+    #[inline]
+    pub async fn add(&mut self, item: &[u8]) -> Result<Added> {
+        let Self { value, state: State { expansion, shape }, .. } = self;
+        let added = match shape {
+            Shape::Blocked(blocked) => blocked.add(value, item, *expansion > 0).await?,
+            Shape::Classic(chain) => Box::pin(chain.add(value, item, *expansion)).await?,
+        };
+        self.is_changed |= added == Added::New;
+        Ok(added)
+    }
+
+    /// Stores the additions. Without any, it writes nothing.
+    #[inline]
+    pub async fn commit(mut self) -> Result<()> {
+        if !self.is_changed {
+            return Ok(());
+        }
+        self.value.set_state(&self.state.encode().0);
+        self.value.commit("bf.add").await
+    }
+}
