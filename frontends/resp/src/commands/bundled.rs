@@ -5,6 +5,8 @@ use ferrokit_module::Module;
 const BUNDLED: &[fn() -> Module] = &[
     #[cfg(feature = "json")]
     ferrokit_json::module,
+    #[cfg(feature = "probabilistic")]
+    ferrokit_probabilistic::module,
     #[cfg(feature = "search")]
     ferrokit_search::module,
     #[cfg(feature = "timeseries")]

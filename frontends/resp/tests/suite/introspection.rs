@@ -168,6 +168,7 @@ fn the_bundled_modules_are_listed_and_no_other_is_loaded() {
     let names: Vec<&str> = modules.array().iter().map(|module| module.array()[1].text()).collect();
     let bundled = [
         ("ReJSON", cfg!(feature = "json")),
+        ("bf", cfg!(feature = "probabilistic")),
         ("search", cfg!(feature = "search")),
         ("timeseries", cfg!(feature = "timeseries")),
         ("vectorset", cfg!(feature = "vector-sets")),

@@ -25,6 +25,7 @@
 pub(crate) mod change;
 pub(crate) mod choices;
 pub(crate) mod cluster;
+mod filters;
 mod includes;
 pub(crate) mod list;
 pub(crate) mod load;

@@ -350,6 +350,24 @@ settings! {
     /// The file that holds the number of the process while it serves; empty: none.
     "pidfile" Change::AtStart, pidfile: Text = Text::utf8("", "FILE");
 
+    /// The error rate of a Bloom filter whose first command names none.
+    "bf-error-rate" Change::Applied(Subsystem::Modules), bf_error_rate: Text =
+        Text::checked("0.01", "RATE", super::filters::check_error_rate);
+    /// The capacity of such a filter.
+    "bf-initial-size" Change::Applied(Subsystem::Modules), bf_initial_size: Number = Number::new(100, 1, 1 << 20);
+    /// Its expansion; 0: it does not grow.
+    "bf-expansion-factor" Change::Applied(Subsystem::Modules), bf_expansion_factor: Number = Number::new(2, 0, 32_768);
+    /// The capacity of a cuckoo filter whose first command names none.
+    "cf-initial-size" Change::Applied(Subsystem::Modules), cf_initial_size: Number = Number::new(1024, 2, 1 << 20);
+    /// The slots in a bucket of such a filter.
+    "cf-bucket-size" Change::Applied(Subsystem::Modules), cf_bucket_size: Number = Number::new(2, 1, 255);
+    /// The fingerprints that an addition to it may move.
+    "cf-max-iterations" Change::Applied(Subsystem::Modules), cf_max_iterations: Number = Number::new(20, 1, 65_535);
+    /// Its expansion; 0: it does not grow.
+    "cf-expansion-factor" Change::Applied(Subsystem::Modules), cf_expansion_factor: Number = Number::new(1, 0, 32_768);
+    /// The most sub-filters of a cuckoo filter.
+    "cf-max-expansions" Change::Applied(Subsystem::Modules), cf_max_expansions: Number = Number::new(32, 1, 65_535);
+
     /// Milliseconds after which a search ends, unless it has a TIMEOUT of its own; 0: never.
     "search-timeout" Change::Applied(Subsystem::Modules), search_timeout: Number = Number::new(500, 0, INT);
     /// What such a search answers: an error, or what it has found so far.

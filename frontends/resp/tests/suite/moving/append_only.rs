@@ -58,14 +58,14 @@ fn damage_and_failing_commands_are_named_and_leave_no_keys() {
     for (rest, error) in [
         (b"junk\r\n".to_vec(), "no command begins here"),
         ([&[0, 0], start.as_slice()].concat(), "zeros are followed by more"),
-        (commands(&["BF.ADD seen 1"]), "at offset 27, the command BF.ADD 'seen'"),
+        (commands(&["GRAPH.QUERY g 1"]), "at offset 27, the command GRAPH.QUERY 'g'"),
         (commands(&["MULTI", "LPUSH a 1", "EXEC"]), "WRONGTYPE"),
         (commands(&["CONFIG SET dir /"]), "no change of the data"),
         (commands(&["MIGRATE 127.0.0.1 0 a 0 1"]), "no change of the data"),
     ] {
         let place = Place::with(&[("a.aof", &[start.clone(), rest].concat())]);
         place.expect("import a.aof", 1, error);
-        if error.contains("BF.ADD") {
+        if error.contains("GRAPH.QUERY") {
             // The store is empty, or it would refuse this.
             place.expect("import a.aof --skip-unsupported", 0, "left out 1 commands");
         }

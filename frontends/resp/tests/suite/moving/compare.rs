@@ -139,7 +139,7 @@ fn compare_as_redis(first: u16, second: u16, code: i32) -> String {
 }
 
 /// Runs commands on two servers, and then each change on the first, which passes for Redis.
-fn check_beside_redis(common: &str, changes: &[(&str, i32, &str)]) {
+pub(super) fn check_beside_redis(common: &str, changes: &[(&str, i32, &str)]) {
     let servers = [TestServer::on("memory:"), TestServer::on("memory:")];
     let [first, second] = servers.each_ref().map(|it| it.server.port());
     for (change, code, report) in changes {

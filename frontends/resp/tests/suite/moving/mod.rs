@@ -15,6 +15,8 @@ mod fetching;
 mod formats;
 mod migrate;
 mod old_certificates;
+#[cfg(feature = "probabilistic")]
+mod probabilistic;
 mod program;
 mod replicated_forms;
 mod streaming;

@@ -20,7 +20,7 @@ fn words(reply: &Value) -> String {
 
 /// Replays commands, and checks the replies to some requests.
 #[track_caller]
-fn check(lines: &str, expected: &[(&str, &str)]) {
+pub(super) fn check(lines: &str, expected: &[(&str, &str)]) {
     let place = place_with(lines);
     place.expect("import sent.aof", 0, "commands");
     let server = place.serve("");

@@ -8,6 +8,7 @@ mod large_values;
 mod module_values;
 mod pair;
 mod peer;
+mod sketches;
 mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -23,6 +23,11 @@ impl Pair<'_> {
             b"ReJSON-RL" if self.has_redis => self.compare_documents(key),
             b"TSDB-TYPE" if self.has_redis => self.compare_series(key),
             b"vectorset" if self.has_redis => self.compare_vector_sets(key),
+            b"MBbloom--" if self.has_redis => self.compare_bloom_filters(key),
+            b"MBbloomCF" if self.has_redis => self.compare_cuckoo_filters(key),
+            b"CMSk-TYPE" if self.has_redis => self.compare_count_min_sketches(key),
+            b"TopK-TYPE" if self.has_redis => self.compare_top_k_sketches(key),
+            b"TDIS-TYPE" if self.has_redis => self.compare_digests(key),
             _ => {
                 let payloads = self.ask(&[b"DUMP", key])?;
                 let bodies = payloads.each_ref().map(|it| dump::without_footer(it.bytes()));
@@ -95,7 +100,7 @@ fn last_of_full(chunk: &Value) -> Option<&Value> {
     chunk.items().get(CHUNK_ELEMENTS as usize - 1)
 }
 
-fn number(text: &Value) -> f64 {
+pub(super) fn number(text: &Value) -> f64 {
     str::from_utf8(text.bytes()).ok().and_then(|it| it.parse().ok()).unwrap_or(f64::NAN)
 }
 

@@ -18,8 +18,16 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const LINE_BYTES_MAX: u64 = 64 << 10;
 const DEPTH_MAX: usize = 16;
 /// The errors of a read whose key or group has changed since the read before.
-const CHANGES: [&str; 4] =
-    ["WRONGTYPE", "NOGROUP", "ERR no such key", "ERR TSDB: the key does not exist"];
+const CHANGES: &[&str] = &[
+    "WRONGTYPE",
+    "NOGROUP",
+    "ERR no such key",
+    "ERR TSDB: the key does not exist",
+    "ERR not found",
+    "CMS: key does not exist",
+    "TopK: key does not exist",
+    "ERR T-Digest: key does not exist",
+];
 
 /// A reply.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
