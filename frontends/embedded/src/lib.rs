@@ -94,6 +94,8 @@ pub use batch::Batch;
 pub use builder::Builder;
 #[cfg(feature = "json")]
 pub use collections::json;
+#[cfg(feature = "probabilistic")]
+pub use collections::probabilistic;
 #[cfg(feature = "search")]
 pub use collections::search;
 #[cfg(feature = "timeseries")]

@@ -10,6 +10,8 @@ use crate::Result;
 const CHOSEN: &[fn() -> Module] = &[
     #[cfg(feature = "json")]
     ferrokit_json::module,
+    #[cfg(feature = "probabilistic")]
+    ferrokit_probabilistic::module,
     #[cfg(feature = "search")]
     ferrokit_search::module,
     #[cfg(feature = "timeseries")]

@@ -115,6 +115,8 @@ const OF_COLLECTIONS: [(&str, Reason); 6] = [
 
 #[cfg(feature = "modules")]
 const OF_MODULES: &[fn(&Refusal) -> Option<ferrokit_module::Cause>] = &[
+    #[cfg(feature = "probabilistic")]
+    ferrokit_probabilistic::cause_of,
     #[cfg(feature = "timeseries")]
     ferrokit_timeseries::cause_of,
     #[cfg(feature = "vector-sets")]

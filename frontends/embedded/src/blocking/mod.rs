@@ -16,6 +16,8 @@ mod collections;
 #[cfg(feature = "json")]
 mod json;
 mod optimistic;
+#[cfg(feature = "probabilistic")]
+mod probabilistic;
 #[cfg(feature = "search")]
 mod search;
 mod table;
@@ -35,6 +37,8 @@ pub use self::collections::{Consumer, Group, Hash, List, Set, SortedSet, Stream}
 #[cfg(feature = "json")]
 pub use self::json::Document;
 pub use self::optimistic::OptimisticTransaction;
+#[cfg(feature = "probabilistic")]
+pub use self::probabilistic::{BloomFilter, CountMinSketch, CuckooFilter, TDigest, TopK};
 #[cfg(feature = "search")]
 pub use self::search::Index;
 pub use self::table::Table;

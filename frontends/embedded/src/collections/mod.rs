@@ -79,6 +79,8 @@ mod hash;
 #[cfg(feature = "json")]
 pub mod json;
 mod list;
+#[cfg(feature = "probabilistic")]
+pub mod probabilistic;
 #[cfg(feature = "search")]
 pub mod search;
 mod set;

@@ -21,6 +21,8 @@ mod opening;
 mod optimistic;
 mod paged_strings;
 mod pages;
+#[cfg(feature = "probabilistic")]
+mod probabilistic;
 mod put_backs;
 mod races;
 mod ranges;

@@ -119,6 +119,23 @@ async fn series_and_vectors() -> ferrokit::Result<()> {
     let options = SearchOptions { filter: Some(&recent), ..SearchOptions::default() };
     assert_eq!(films.search(Probe::Element(b"Alien"), options).await?[0].name, b"Moon");
 
+    use ferrokit::probabilistic::{Added, BloomOptions, TopKOptions};
+
+    let seen = kv.bloom_filter("seen");
+    seen.create(&BloomOptions { capacity: 1_000_000, ..BloomOptions::default() }).await?;
+    assert_eq!(seen.add("/home").await?, Added::New);
+    assert!(seen.contains("/home").await?);
+
+    let popular = kv.top_k("popular");
+    popular.create(&TopKOptions { width: 1000, ..TopKOptions::new(10) }).await?;
+    popular.incr_by("/home", 3).await?;
+    assert_eq!(popular.list().await?[0].item, b"/home");
+
+    let latencies = kv.t_digest("latencies");
+    latencies.create(100).await?;
+    latencies.add(&[12.0, 14.0, 90.0]).await?;
+    assert_eq!(latencies.distribution().await?.quantile(0.5)?, 14.0);
+
     kv.close().await
 }
 
