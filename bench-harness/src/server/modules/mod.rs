@@ -1,4 +1,4 @@
-//! `ferrokit-bench modules`: JSON, search, vectors and time series, beside their peers.
+//! `ferrokit-bench modules`: JSON, search, vectors, time series and sketches, beside their peers.
 //!
 //! Each subject has a server of its own for all rounds of a part. `docs/benchmarks/modules.md`
 //! describes the data.
@@ -8,6 +8,7 @@ mod documents;
 mod embeddings;
 mod indexed_hset;
 mod series;
+mod sketches;
 mod sqlite;
 mod text;
 mod vectors;
@@ -25,7 +26,7 @@ pub(crate) struct ModuleArgs {
         long,
         value_enum,
         value_delimiter = ',',
-        default_value = "json,vectors,text,indexed-hset,timeseries"
+        default_value = "json,vectors,text,indexed-hset,timeseries,probabilistic"
     )]
     parts: Vec<Part>,
     /// The engine of ferrokit. Its path is relative to each server's directory.
@@ -53,6 +54,8 @@ enum Part {
     IndexedHset,
     /// TS.ADD beside SET, and the size of a sample.
     Timeseries,
+    /// Bloom filters and t-digests, beside the peer kvrocks and beside SET and GET.
+    Probabilistic,
 }
 
 impl ModuleArgs {
@@ -69,6 +72,7 @@ impl ModuleArgs {
                 Part::Text => text::run,
                 Part::IndexedHset => indexed_hset::run,
                 Part::Timeseries => series::run,
+                Part::Probabilistic => sketches::run,
             };
             testbed.contest.part(&|| run(&testbed, traffic))?;
         }
