@@ -163,9 +163,9 @@ redis-replication: $(SERVER) ## following Redis and Valkey; failover by Sentinel
 redis-programs: $(SERVER) ## BullMQ, Celery, RQ, Sidekiq, redis-py and redis-rs at work
 	scripts/redis-programs --server $(SERVER)
 
-redis-modules: $(SERVER) ## redis-py's tests of JSON, search, time series and vector sets
+redis-modules: $(SERVER) ## redis-py's tests of the modules
 	scripts/redis-module-clients --server $(SERVER) --yardstick --protocol default \
-	  json search timeseries vector-sets
+	  json probabilistic search timeseries vector-sets
 
 redis-cluster: $(SERVER) ## cluster mode: the manual's procedures, redis-cli, and faults while slots move
 	scripts/redis-cluster-procedures $(SERVER)

@@ -1,4 +1,4 @@
-"""The tests of redis-py for JSON, search, time series and vector sets."""
+"""The tests of redis-py for JSON, search, time series, vector sets and the probabilistic types."""
 
 import dataclasses
 import sys
@@ -24,6 +24,7 @@ class Part:
 
 PARTS = {
     "json": Part("test_json.py", "7.4.7"),
+    "probabilistic": Part("test_bloom.py", "7.4.7"),
     "search": Part("test_search.py", "7.4.7"),
     "timeseries": Part("test_timeseries.py", "7.4.7"),
     "vector-sets": Part("test_vsets.py", "8.8.0"),

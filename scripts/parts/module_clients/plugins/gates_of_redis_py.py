@@ -8,7 +8,12 @@ import sys
 import pytest
 
 # Those of Redis Stack 7.4.
-MODULES = [{"name": "ReJSON", "ver": 20809}, {"name": "search", "ver": 21020}, {"name": "timeseries", "ver": 11206}]
+MODULES = [
+    {"name": "ReJSON", "ver": 20809},
+    {"name": "bf", "ver": 20802},
+    {"name": "search", "ver": 21020},
+    {"name": "timeseries", "ver": 11206},
+]
 GATES = ("Redis version required", "Redis module version")
 
 
