@@ -147,7 +147,13 @@ impl Highlighter {
         words
     }
 
+    /// A compound is marked as a whole if a part of it matches.
     fn term(&self, field: FieldId, word: &str) -> Option<usize> {
+        let parts = || self.language.parts_of(word).into_iter();
+        self.own_term(field, word).or_else(|| parts().find_map(|part| self.own_term(field, part)))
+    }
+
+    fn own_term(&self, field: FieldId, word: &str) -> Option<usize> {
         if self.schema.stop_words().contains_folded(word) {
             return None;
         }

@@ -32,7 +32,7 @@ pub use highlight::{Highlighter, Summary, Tags};
 pub use index::{Index, Limits};
 pub use key::FieldId;
 pub use merge::Merged;
-pub use query::{MAX_DEPTH, Options, Query, Scorer};
+pub use query::{Fuzzy, MAX_DEPTH, Options, Query, Scorer};
 pub use save::Saved;
 pub use search::{Hit, Top};
 pub use snapshot::{Snapshot, Statistics};

@@ -4,7 +4,11 @@ use std::borrow::Cow;
 
 use frostem::{Algorithm, Stemmer};
 
-/// The language of a document or a query. It selects the stemmer.
+use super::tokens::{Tokens, split_word};
+use super::{case, chinese};
+
+/// The language of a document or a query. It selects the stemmer, and the rules for case and for
+/// the ends of words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Language {
     name: &'static str,
@@ -30,6 +34,8 @@ const LANGUAGES: &[Language] = &[
     Language::stemmed("irish", Algorithm::Irish),
     Language::stemmed("italian", Algorithm::Italian),
     Language::stemmed("lithuanian", Algorithm::Lithuanian),
+    // Malay and Indonesian share their affixes.
+    Language::stemmed("malay", Algorithm::Indonesian),
     Language::stemmed("nepali", Algorithm::Nepali),
     Language::stemmed("norwegian", Algorithm::Norwegian),
     Language::stemmed("portuguese", Algorithm::Portuguese),
@@ -38,6 +44,7 @@ const LANGUAGES: &[Language] = &[
     Language::stemmed("serbian", Algorithm::Serbian),
     Language::stemmed("spanish", Algorithm::Spanish),
     Language::stemmed("swedish", Algorithm::Swedish),
+    Language { name: "tagalog", stemmer: None },
     Language::stemmed("tamil", Algorithm::Tamil),
     Language::stemmed("turkish", Algorithm::Turkish),
     Language::stemmed("yiddish", Algorithm::Yiddish),
@@ -46,7 +53,7 @@ const LANGUAGES: &[Language] = &[
 impl Language {
     /// The default.
     pub const ENGLISH: Self = Self::stemmed("english", Algorithm::English);
-    /// Each ideograph is a word, and nothing is stemmed.
+    /// A dictionary separates the words, and nothing is stemmed.
     pub const CHINESE: Self = Self { name: "chinese", stemmer: None };
 
     const fn stemmed(name: &'static str, algorithm: Algorithm) -> Self {
@@ -61,6 +68,33 @@ impl Language {
     /// The English name, in lower case.
     pub fn name(self) -> &'static str {
         self.name
+    }
+
+    /// The text in the case in which words are compared, which is lower case with few exceptions.
+    pub fn fold(self, text: &str) -> String {
+        let mut folded = String::with_capacity(text.len());
+        text.chars().for_each(|character| case::push_folded(&mut folded, character, self));
+        folded
+    }
+
+    /// Whether `I` is the capital of `ı`, and not of `i`.
+    pub fn has_dotless_i(self) -> bool {
+        self.stemmer == Some(Algorithm::Turkish)
+    }
+
+    /// The folded words of a text, split and unescaped as those of a document are. Stop words stay.
+    pub fn words(self, text: &str) -> Vec<String> {
+        Tokens::new(text, self).into_words()
+    }
+
+    /// The folded words in one word of a query, in which ASCII characters separate nothing.
+    pub fn split(self, word: &str) -> Vec<String> {
+        split_word(word, self)
+    }
+
+    /// The shorter words by which a compound is found too.
+    pub(crate) fn parts_of(self, word: &str) -> Vec<&str> {
+        if self == Self::CHINESE { chinese::parts_of(word) } else { Vec::new() }
     }
 
     /// The stem of a word in lower case.

@@ -1,5 +1,7 @@
 //! From text to words and stems. A change of the outcome needs a new version of the manifest.
 
+mod case;
+mod chinese;
 mod document;
 mod language;
 mod schema;

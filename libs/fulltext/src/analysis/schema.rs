@@ -91,6 +91,11 @@ impl Schema {
                 continue;
             }
             occurrences.add(Kind::Word, word, field);
+            for part in language.parts_of(word) {
+                if !self.stop_words.contains_folded(part) {
+                    occurrences.add(Kind::Word, part, field);
+                }
+            }
             if stemmed {
                 let stem = language.stem(word);
                 if stem != word {

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use super::Language;
 use super::tokens::fold;
 
 const DEFAULT: &str = "a an and are as at be but by for if in into is it no not of on or such \
@@ -16,16 +17,17 @@ pub struct StopWords {
 }
 
 impl StopWords {
-    /// These words, in any case.
+    /// These words, in any case. Words of a language with other rules for case must come folded.
     pub fn new(words: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
-        let words: HashSet<String> = words.into_iter().map(|word| fold(word.as_ref())).collect();
+        let words: HashSet<String> =
+            words.into_iter().map(|word| fold(word.as_ref(), Language::ENGLISH)).collect();
         let longest = words.iter().map(String::len).max().unwrap_or(0);
         Self { words, longest }
     }
 
     /// Whether this word, in any case, is one of them.
     pub fn contains(&self, word: &str) -> bool {
-        self.contains_folded(&fold(word))
+        self.contains_folded(&fold(word, Language::ENGLISH))
     }
 
     pub(crate) fn contains_folded(&self, word: &str) -> bool {

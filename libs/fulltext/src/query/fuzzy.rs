@@ -3,13 +3,13 @@
 //! Only the cells of the usual table that are near its diagonal can be within the limit. So a row
 //! is a few bytes that a walk of the dictionary can copy, and nothing is built in advance.
 
-pub(super) const MAX_EDITS: u8 = 3;
-
-const REACH: usize = MAX_EDITS as usize;
+const REACH: usize = Fuzzy::MAX_EDITS as usize;
 const WIDTH: usize = 2 * REACH + 1;
-const FAR: u8 = MAX_EDITS + 1;
+const FAR: u8 = Fuzzy::MAX_EDITS + 1;
 
-pub(crate) struct Fuzzy {
+/// The words within a Levenshtein distance of a word.
+#[derive(Clone, Debug)]
+pub struct Fuzzy {
     /// Code points.
     word: Vec<u32>,
     edits: u8,
@@ -25,11 +25,16 @@ pub(crate) struct Band {
 }
 
 impl Fuzzy {
-    pub(super) fn new(word: &str, edits: u8) -> Self {
-        Self { word: word.chars().map(u32::from).collect(), edits }
+    /// The greatest distance.
+    pub const MAX_EDITS: u8 = 4;
+
+    /// Case counts. A distance above [`MAX_EDITS`](Self::MAX_EDITS) is taken as that.
+    pub fn new(word: &str, edits: u8) -> Self {
+        Self { word: word.chars().map(u32::from).collect(), edits: edits.min(Self::MAX_EDITS) }
     }
 
-    pub(super) fn matches(&self, word: &str) -> bool {
+    /// Whether a word is within the distance.
+    pub fn matches(&self, word: &str) -> bool {
         let mut characters = word.chars().map(u32::from);
         let band = characters.try_fold(self.start(), |band, next| self.step(&band, next));
         band.is_some_and(|band| self.accepts(&band))
@@ -44,7 +49,8 @@ impl Fuzzy {
     pub(super) fn step(&self, above: &Band, character: u32) -> Option<Band> {
         let mut band = Band { depth: above.depth + 1, cells: [FAR; WIDTH] };
         let mut left = FAR;
-        for cell in 0..WIDTH {
+        let reach = usize::from(self.edits);
+        for cell in REACH - reach..=REACH + reach {
             let Some(column) = self.column(band.depth, cell) else { continue };
             let same = column > 0 && self.word[column - 1] == character;
             let replaced = above.cells[cell] + u8::from(!same);

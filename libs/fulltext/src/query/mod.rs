@@ -6,6 +6,7 @@ mod plan;
 
 use std::sync::Arc;
 
+pub use fuzzy::Fuzzy;
 pub(crate) use pattern::Pattern;
 pub(crate) use plan::{Form, Node, Plan, Proximity, Term};
 use roaring::RoaringBitmap;

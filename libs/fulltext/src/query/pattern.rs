@@ -4,10 +4,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tantivy_fst::Automaton;
 
-use super::fuzzy::{Band, Fuzzy, MAX_EDITS};
-use crate::analysis::{MAX_WORD_BYTES, fold};
+use super::fuzzy::{Band, Fuzzy};
+use crate::analysis::{Language, MAX_WORD_BYTES, fold};
 use crate::error::{Error, Result};
 use crate::key::{END_OF_WORD, Kind};
+
+/// For a fuzzy word of a query.
+const MAX_EDITS: u8 = 3;
 
 pub(crate) enum Pattern {
     Prefix(String),
@@ -25,11 +28,11 @@ pub(crate) enum Piece {
 }
 
 impl Pattern {
-    pub(super) fn wildcard(text: &str) -> Result<Self> {
+    pub(super) fn wildcard(text: &str, language: Language) -> Result<Self> {
         if text.len() > MAX_WORD_BYTES {
             return Err(Error::TooComplex);
         }
-        let text = fold(text);
+        let text = fold(text, language);
         let mut characters = text.chars();
         let pieces = std::iter::from_fn(|| {
             Some(match characters.next()? {
@@ -42,11 +45,11 @@ impl Pattern {
         Ok(Self::Wildcard(pieces.collect()))
     }
 
-    pub(super) fn fuzzy(word: &str, edits: u8) -> Result<Self> {
+    pub(super) fn fuzzy(word: &str, edits: u8, language: Language) -> Result<Self> {
         if edits > MAX_EDITS {
             return Err(Error::TooComplex);
         }
-        Ok(Self::Fuzzy(Fuzzy::new(&fold(word), edits)))
+        Ok(Self::Fuzzy(Fuzzy::new(&fold(word, language), edits)))
     }
 
     pub(crate) fn matches(&self, word: &str) -> bool {

@@ -104,8 +104,12 @@ impl Planner<'_> {
             Query::Prefix(text) => self.affix(text, false, true, scope)?,
             Query::Suffix(text) => self.affix(text, true, false, scope)?,
             Query::Infix(text) => self.affix(text, true, true, scope)?,
-            Query::Wildcard(text) => Some(self.pattern(Pattern::wildcard(text)?, scope)?),
-            Query::Fuzzy(word, edits) => Some(self.pattern(Pattern::fuzzy(word, *edits)?, scope)?),
+            Query::Wildcard(text) => {
+                Some(self.pattern(Pattern::wildcard(text, self.options.language)?, scope)?)
+            }
+            Query::Fuzzy(word, edits) => {
+                Some(self.pattern(Pattern::fuzzy(word, *edits, self.options.language)?, scope)?)
+            }
             Query::Empty => {
                 let keys = scope.fields.iter().map(|&field| keyed(Kind::Empty, "", field));
                 Some(self.term(Form::Keys(keys.collect()), scope)?)

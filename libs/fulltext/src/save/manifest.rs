@@ -7,7 +7,7 @@ use roaring::RoaringBitmap;
 use crate::error::{Error, Result};
 
 /// The version of the manifest, of the segments, and of the rules that make keys of a text.
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 
 pub(super) struct Manifest {
     pub(super) total_length: u64,

@@ -7,7 +7,7 @@ use tantivy::postings::TermInfo;
 
 use crate::key::{self, FieldId};
 use crate::part::{Body, Buffer, END, List, Part, Segment};
-use crate::query::{Pattern, Term};
+use crate::query::Pattern;
 use crate::task::Pacer;
 
 /// The work of reading a key and comparing it with a pattern.
@@ -19,12 +19,12 @@ pub(super) type Words = BTreeMap<String, BTreeSet<(usize, FieldId)>>;
 /// The first `limit` words in byte order, so that the outcome does not depend on the merges.
 pub(super) async fn expand(
     parts: &[Part],
-    term: &Term,
+    fields: &[FieldId],
     pattern: &Pattern,
     limit: usize,
     pacer: &mut Pacer,
 ) -> io::Result<Words> {
-    let mut expansion = Expansion { parts, term, pattern, limit, words: Words::new() };
+    let mut expansion = Expansion { parts, fields, pattern, limit, words: Words::new() };
     for (index, part) in parts.iter().enumerate() {
         match &part.body {
             Body::Buffer(buffer) => expansion.scan_buffer(index, buffer, pacer).await,
@@ -36,7 +36,8 @@ pub(super) async fn expand(
 
 struct Expansion<'a> {
     parts: &'a [Part],
-    term: &'a Term,
+    /// In order.
+    fields: &'a [FieldId],
     pattern: &'a Pattern,
     limit: usize,
     words: Words,
@@ -93,7 +94,7 @@ impl Expansion<'_> {
     }
 
     fn fits(&self, word: &str, field: FieldId) -> bool {
-        self.term.allows(field) && self.pattern.matches(word)
+        self.fields.binary_search(&field).is_ok() && self.pattern.matches(word)
     }
 
     fn add(&mut self, word: &str, part: usize, field: FieldId) {

@@ -11,7 +11,7 @@ use crate::task::Pacer;
 /// The most lists that a query may read in one part. An open one takes about 2 KiB.
 const MAX_LISTS: usize = 16_384;
 /// The work of a look into a dictionary.
-const LOOKUP: usize = 30;
+pub(super) const LOOKUP: usize = 30;
 
 pub(super) struct WeightedList<'a> {
     pub(super) list: List<'a>,
@@ -46,7 +46,8 @@ impl<'a> Lists<'a> {
                     }
                 }
                 Form::Pattern(pattern) => {
-                    let words = expand(&state.parts, term, pattern, max_expansions, pacer).await?;
+                    let words =
+                        expand(&state.parts, &term.fields, pattern, max_expansions, pacer).await?;
                     for (word, places) in words {
                         for (part, field) in places {
                             found.add(index, part, &key::new(Kind::Word, &word, field), field)?;

@@ -7,6 +7,7 @@ mod lists;
 mod matcher;
 mod proximity;
 mod scoring;
+mod spelling;
 
 use std::collections::BTreeSet;
 
@@ -74,8 +75,13 @@ impl Snapshot {
             let mut all = BTreeSet::new();
             for term in &Plan::new(&self.0.schema, query, options)?.terms {
                 let Form::Pattern(pattern) = &term.form else { continue };
-                let words =
-                    expand::expand(parts, term, pattern, options.max_expansions, &mut pacer);
+                let words = expand::expand(
+                    parts,
+                    &term.fields,
+                    pattern,
+                    options.max_expansions,
+                    &mut pacer,
+                );
                 all.extend(words.await?.into_keys());
             }
             Ok(all)

@@ -112,7 +112,11 @@ fn rarity(scorer: Scorer, having: f64, documents: f64) -> f64 {
 
 /// The number of live documents in the lists. It is an estimate for long lists, since a rare word
 /// together with a common one must not cost as much as the common one alone.
-async fn count_live(part: &Part, lists: &[WeightedList<'_>], pacer: &mut Pacer) -> io::Result<f64> {
+pub(super) async fn count_live(
+    part: &Part,
+    lists: &[WeightedList<'_>],
+    pacer: &mut Pacer,
+) -> io::Result<f64> {
     let postings: usize = lists.iter().map(|weighted| weighted.list.len() as usize).sum();
     let is_long = postings > COUNTED_POSTINGS;
     if lists.is_empty() || (lists.len() == 1 && (is_long || part.deleted.len() == 0)) {

@@ -90,16 +90,26 @@ fn a_merge_that_cannot_write_loses_nothing() {
     assert_eq!(found(&index, &word("kept")).len(), 64);
 }
 
-/// The fixture is a save of [`filled`].
-#[test]
-fn reads_the_first_format() {
-    let fixture = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/v1");
-    let scratch = Scratch::new();
+/// Each fixture is a save of [`filled`].
+fn load_fixture(scratch: &Scratch, version: &str) -> Result<Index> {
+    let fixture = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(version);
     fs::create_dir(&scratch.0).unwrap();
     for entry in fs::read_dir(&fixture).unwrap().map(|entry| entry.unwrap()) {
         fs::copy(entry.path(), scratch.0.join(entry.file_name())).unwrap();
     }
-    let index = load(&scratch, &fs::read(fixture.join("manifest")).unwrap()).unwrap();
+    load(scratch, &fs::read(fixture.join("manifest")).unwrap())
+}
+
+/// Its words were folded and separated by other rules, so queries would miss them.
+#[test]
+fn refuses_the_first_format() {
+    assert!(matches!(load_fixture(&Scratch::new(), "v1"), Err(Error::Damaged(_))));
+}
+
+#[test]
+fn reads_the_second_format() {
+    let scratch = Scratch::new();
+    let index = load_fixture(&scratch, "v2").unwrap();
     assert_eq!(found(&index, &phrase("chase w3"))[..3], [3, 23, 33]);
     assert_eq!(found(&index, &word("runs")).len(), 298);
     assert_eq!(found(&index, &Query::Empty), [7]);

@@ -1,7 +1,8 @@
 use std::collections::BTreeSet;
 
 use ferrokit_fulltext::{
-    Error, Field, Index, Language, MAX_DEPTH, Options, Query, Schema, StopWords, words,
+    Error, Field, Fuzzy, Highlighter, Index, Language, MAX_DEPTH, Options, Query, Schema,
+    StopWords, Tags, words,
 };
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -74,6 +75,30 @@ fn a_chinese_prefix_is_a_phrase() {
     }
     let options = Options { language: Language::CHINESE, ..Options::default() };
     assert_eq!(found_with(&index, &Query::Prefix("喜欢ru".into()), &options), [0]);
+}
+
+#[test]
+fn only_whole_chinese_words_are_marked() {
+    let options = Options { language: Language::CHINESE, ..Options::default() };
+    let query = Query::Or(vec![word("上海"), word("数据")]);
+    let highlighter = Highlighter::new(&schema(1), &query, &options).unwrap();
+    let marked = highlighter.highlight(0, "上海的海边，abc数据库", Tags::default()).finish();
+    assert_eq!(marked.unwrap(), "<b>上海</b>的海边，abc<b>数据库</b>");
+    let long = "我喜欢编程".repeat(500);
+    assert_eq!(Language::CHINESE.words(&long).concat(), long);
+}
+
+#[test]
+fn similar_words_come_with_the_number_of_their_documents() {
+    let mut index = index_of(&["abcdef wxyzef", "abcdef abcdef", "vwxyzf", "abcdex"]);
+    merge_all(&mut index);
+    index.remove(3);
+    put(&mut index, 4, "abcdef");
+    let similar = index.snapshot().similar_words(&Fuzzy::new("abcdef", 4), &[0], 10).finish();
+    assert_eq!(
+        Vec::from_iter(similar.unwrap()),
+        [("abcdef".to_owned(), 3), ("wxyzef".to_owned(), 1)]
+    );
 }
 
 #[test]
