@@ -26,6 +26,7 @@ mod catalog;
 mod codec;
 mod columns;
 mod commands;
+mod distinct;
 mod embedding;
 mod expression;
 #[doc(hidden)]
@@ -53,7 +54,7 @@ use ferrokit_module::store::Store;
 pub use ferrokit_vectors::{Algorithm, Element, Metric, Shape};
 
 use self::aggregate::Cursors;
-pub use self::aggregate::{Aggregation, Reducer, Reduction, Step};
+pub use self::aggregate::{Aggregation, Collection, Reducer, Reduction, Step};
 pub use self::api::{
     add_synonyms, aggregate, alter, create, describe, drop_index, hybrid, list, remove_alias,
     search, set_alias,

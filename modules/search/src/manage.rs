@@ -312,7 +312,7 @@ pub(crate) async fn add_synonyms(
         }
         let mut record = find(records, frontend, name)?;
         for word in words {
-            record.synonyms.entry(word.to_lowercase()).or_default().insert(group.to_owned());
+            record.add_synonym(word, [group.to_owned()]);
         }
         record.store(records)
     };

@@ -4,10 +4,12 @@ use std::cmp::Ordering;
 
 use ferrokit_module::Result;
 
+use crate::codec::{Decoder, Encoder};
 use crate::value::{Row, Value};
 use crate::words::Words;
 
-/// A property to sort by. Rows that lack it come last in either direction.
+/// A property to sort by. Rows that lack it come last in either direction. Of a list, the first
+/// element counts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SortBy {
     /// Its name, without `@`.
@@ -35,7 +37,10 @@ impl SortBy {
     }
 
     pub(crate) fn key_of(&self, row: &Row) -> SortKey {
-        SortKey { value: row.value(&self.property).clone(), is_descending: self.is_descending }
+        SortKey {
+            value: row.value(&self.property).first().clone(),
+            is_descending: self.is_descending,
+        }
     }
 }
 
@@ -53,6 +58,15 @@ impl SortKey {
 
     pub(crate) fn descending(value: Value) -> Self {
         Self { value, is_descending: true }
+    }
+
+    pub(crate) fn encode(&self, out: &mut Encoder) {
+        out.flag(self.is_descending);
+        self.value.encode(out);
+    }
+
+    pub(crate) fn decode(input: &mut Decoder<'_>) -> Result<Self> {
+        Ok(Self { is_descending: input.flag()?, value: Value::decode(input)? })
     }
 }
 

@@ -54,7 +54,6 @@ ferrokit_module::refusals! {
     LimitExceeded {
         too_many_texts(max) = "ERR a query may have {max} texts in place of vectors";
         TOO_LARGE = "ERR the query needs more than half of search-max-memory";
-        too_many_text_fields(max) = "Schema is limited to {max} TEXT fields: use MAXTEXTFIELDS";
         too_many_fields(max) = "Schema is limited to {max} fields";
         too_many_step_properties(max) = "ERR a step may name {max} properties";
         too_many_steps(max) = "ERR an aggregation may have {max} steps";
@@ -126,6 +125,7 @@ ferrokit_module::refusals! {
         INVALID_SCORE = "Invalid score: it lies between 0 and 1";
         INVALID_COMPRESSION = "SQ8 compression is supported only for FLOAT32 and FLOAT16";
         invalid_vector_options(why) = "Bad arguments for vector similarity: {why}";
+        NO_COLLECTED_FIELDS = "Bad arguments for COLLECT: FIELDS must name a property, or `*`";
         out_of_range(option) = "Bad arguments for {option}: out of range";
         INVALID_QUANTILE = "Percentage must be between 0.0 and 1.0";
         OFFSET_WITHOUT_COUNT = "The `offset` of the LIMIT must be 0 when `num` is 0";

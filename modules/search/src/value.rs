@@ -23,7 +23,7 @@ pub enum Value {
     Number(f64),
     /// A string of bytes.
     Text(Vec<u8>),
-    /// Several values, none of which is a list.
+    /// Several values. Only the entries of a [`Collection`](crate::Collection) are lists in a list.
     List(Vec<Value>),
 }
 
@@ -49,6 +49,11 @@ impl Value {
     /// Whether this is [`Value::Null`].
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
+    }
+
+    /// The first element of a list, or the value itself.
+    pub(crate) fn first(&self) -> &Self {
+        self.elements().first().unwrap_or(self)
     }
 
     /// Null for no value, and a list for several.

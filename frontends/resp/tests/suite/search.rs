@@ -213,6 +213,15 @@ fn options_are_honoured_and_faults_are_named() {
             "2 b aa #1 a ab #2.5",
         ),
         ("FT.SEARCH index * NOCONTENT WITHSCORES SCORER HAMMING PAYLOAD aa LIMIT 0 1", "2 b 1"),
+        (
+            "FT.SEARCH index * SORTBY price SCORER HAMMING PAYLOAD ab WITHSCORES NOCONTENT",
+            "2 b 0.3333333333333333 a 1",
+        ),
+        (
+            "FT.SEARCH index @price:[2,3]shoe RETURN 1 name HIGHLIGHT TAGS < > FIELDS 1 name RETURN 1 price",
+            "1 a [name <Shoes> price 2.50]",
+        ),
+        ("FT.AGGREGATE index * ADDSCORES LOAD 3 @__score AS s LIMIT 0 1", "2 [__score 1 s 1]"),
         ("FT.SEARCH json @n:[2] RETURN 1 n", "Syntax error"),
         ("FT.SEARCH json @n>2 RETURN 1 n DIALECT 2", "1 j [n 1]"),
         ("FT.SEARCH json @n>2 RETURN 1 n DIALECT 3", "1 j [n [1,2.5]]"),
@@ -228,13 +237,62 @@ fn options_are_honoured_and_faults_are_named() {
         ("FT.CREATE new SCHEMA a TAG a TEXT", "Duplicate field in schema"),
         ("FT.CREATE new SCHEMA a GEOSHAPE", "ERR GEOSHAPE is not supported"),
         ("FT.CREATE new SCHEMA a VECTOR FLAT 2 DIM 4", "Missing mandatory parameter"),
-        ("FT.SUGADD a b 1", "ERR auto-completion is not supported"),
+        ("FT.CREATE json INDEXALL ENABLE SCHEMA a TAG", "Index already exists"),
         ("INFO search", "# search\r\nsearch_number_of_indexes:2"),
         ("SELECT 1", "OK"),
         ("FT.CREATE new SCHEMA a TAG", "Cannot create index on db != 0"),
     ] {
         expect(&mut client, words, reply);
     }
+}
+
+#[test]
+fn from_dialect_3_on_steps_see_all_values_of_a_json_field() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    let fields = "$.g[*] AS each TAG SORTABLE $.g AS array TAG $.n AS n NUMERIC";
+    client.check(&format!("FT.CREATE index ON JSON SCHEMA {fields}"), OK);
+    client.ask(r#"JSON.SET a $ {"g":["drama","war"],"n":[3,1]}"#);
+    client.ask(r#"JSON.SET b $ {"g":["drama"],"n":2}"#);
+    for (steps, rows) in [
+        ("GROUPBY 1 @each REDUCE SUM 1 @n AS s", "2 [each drama s 6] [each war s 4]"),
+        ("LOAD 1 @array GROUPBY 1 @array", "2 [array drama] [array war]"),
+        ("FILTER @each=='war'", "1 [each [drama war]]"),
+        ("SORTBY 2 @n DESC", "2 [n [3 1]] [n 2]"),
+        ("APPLY @n*2 AS m", "2 [n [3 1] m 6] [n 2 m 4]"),
+    ] {
+        assert_eq!(flat(&client.ask(&format!("FT.AGGREGATE index * {steps} DIALECT 3"))), rows);
+    }
+    expect(&mut client, "FT.AGGREGATE index * GROUPBY 1 @each DIALECT 2", "1 [each drama]");
+}
+
+#[test]
+fn collect_takes_its_options_in_any_order_and_answers_with_maps() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    client.check(CREATE, OK);
+    (1..4).for_each(|it| _ = client.ask(&format!("HSET item:{it} color red price {it}")));
+    let start = "FT.AGGREGATE index * GROUPBY 0 REDUCE COLLECT";
+    for (arguments, reply) in [
+        ("11 FIELDS 2 @__key @name SORTBY 2 @price DESC LIMIT 1 1", "1 [all [[__key item:2]]]"),
+        ("10 LIMIT 0 1 SORTBY 2 @price DESC FIELDS 1 *", "1 [all [[price 3]]]"),
+        ("4 DISTINCT FIELDS 1 @color", "1 [all [[color red]]]"),
+        ("1 DISTINCT", "Bad arguments for COLLECT"),
+    ] {
+        expect(&mut client, &format!("{start} {arguments} AS all"), reply);
+    }
+    let script = "local function at(reply, name)
+                      for key, value in pairs(reply.map) do
+                          if key == name or key.ok == name then return value end
+                      end
+                  end
+                  redis.setresp(3)
+                  local row = at(at(redis.call(unpack(ARGV)), 'results')[1], 'extra_attributes')
+                  return at(at(row, 'all')[1], 'color')";
+    let words = format!("{start} 3 FIELDS 1 @color AS all");
+    let words: Vec<_> = ["EVAL", script, "0"].into_iter().chain(words.split(' ')).collect();
+    client.send(&request(&words));
+    assert_eq!(flat(&client.read_value()), "red");
 }
 
 /// The total and the rows of a hybrid query, or its error.

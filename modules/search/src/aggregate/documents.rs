@@ -7,7 +7,7 @@ use crate::index::Attribute;
 use crate::pace::Pace;
 use crate::query::{Matches, Plan, Projection, Scores};
 use crate::refusals::{self, shown};
-use crate::schema::{Schema, Source};
+use crate::schema::{Field, FieldKind, Schema, Source};
 use crate::value::{Name, Row};
 
 const KEY: &str = "__key";
@@ -20,6 +20,10 @@ pub(super) struct Loading {
     projection: Projection,
     /// Fields whose values the index has.
     columns: Vec<(usize, Name)>,
+    /// Whether a field of JSON gives all its values, as it does from dialect 3 on.
+    has_arrays: bool,
+    /// Scores and distances that LOAD gives a further name.
+    copies: Vec<(Name, Name)>,
     /// The properties whose order is known.
     order: Vec<Name>,
 }
@@ -32,34 +36,41 @@ impl Loading {
         schema: &Schema,
         plan: &Plan,
     ) -> Result<Self> {
+        let dialect = aggregation.query.dialect;
+        let has_arrays = dialect >= 3 && schema.definition.source == Source::Json;
+        let is_loaded = aggregation.loads_all || aggregation.loads.iter().any(|it| it.1 == SCORE);
+        let reads_score =
+            inputs.iter().any(|it| it == SCORE) && !is_loaded && schema.field(SCORE).is_none();
         let mut loading = Self {
             key_names: Vec::new(),
-            score_name: aggregation.adds_scores.then(|| SCORE.as_bytes().into()),
+            score_name: (aggregation.adds_scores || reads_score).then(|| SCORE.as_bytes().into()),
             projection: Projection::new(schema),
             columns: Vec::new(),
+            has_arrays,
+            copies: Vec::new(),
             order: plan.distance_names().cloned().collect(),
         };
         loading.order.extend(loading.score_name.clone());
-        let dialect = aggregation.query.dialect;
-        let has_arrays = dialect >= 3 && schema.definition.source == Source::Json;
+        let computed = loading.order.clone();
         for (from, name) in &aggregation.loads {
             if !loading.place(name) {
                 continue;
             }
             match &**from {
                 KEY => loading.key_names.push(name.as_bytes().into()),
+                _ if computed.iter().any(|it| **it == *from.as_bytes()) => {
+                    loading.copies.push((from.as_bytes().into(), name.as_bytes().into()));
+                }
                 _ if has_arrays && !inputs.contains(name) => {
                     loading.projection.add_shown(schema, from, name, dialect)?
                 }
-                _ => loading.projection.add_typed(schema, from, name)?,
+                _ => loading.projection.add_operand(schema, from, name, dialect)?,
             }
         }
         if aggregation.loads_all {
             loading.projection.add_all(schema, dialect)?;
         }
-        inputs
-            .iter()
-            .try_for_each(|name| loading.add_input(name, schema, aggregation.loads_all))?;
+        inputs.iter().try_for_each(|name| loading.add_input(name, schema, aggregation))?;
         Ok(loading)
     }
 
@@ -70,16 +81,23 @@ impl Loading {
         is_new
     }
 
-    fn add_input(&mut self, name: &str, schema: &Schema, loads_all: bool) -> Result<()> {
+    fn add_input(&mut self, name: &str, schema: &Schema, aggregation: &Aggregation) -> Result<()> {
         if !self.place(name) {
             return Ok(());
         }
+        let loads_all = aggregation.loads_all;
+        // Of a text or a tag, the index keeps only the first value.
+        let is_in_index = |field: &Field| {
+            Attribute::has_values(field) && (!self.has_arrays || field.kind == FieldKind::Numeric)
+        };
         match schema.field(name) {
             _ if name == KEY => self.key_names.push(name.as_bytes().into()),
-            Some((number, field)) if Attribute::has_values(field) && !loads_all => {
+            Some((number, field)) if is_in_index(field) && !loads_all => {
                 self.columns.push((number, name.as_bytes().into()));
             }
-            Some(_) => self.projection.add_typed(schema, name, name)?,
+            Some(_) => {
+                self.projection.add_operand(schema, name, name, aggregation.query.dialect)?
+            }
             None if loads_all => {}
             None => return Err(refusals::not_in_schema(shown(name))),
         }
@@ -139,11 +157,18 @@ impl Documents {
         if let Some((name, scores)) = loading.score_name.as_ref().zip(self.scores.as_ref()) {
             row.set(name, scores.of(id).into());
         }
+        for (from, name) in &loading.copies {
+            if let Some(value) = row.get(from).cloned() {
+                row.set(name, value);
+            }
+        }
         let contents = self.matches.index.read();
         let key = contents.key_of(id)?;
         loading.key_names.iter().for_each(|name| row.set(name, key.into()));
         for (field, name) in &loading.columns {
-            let value = contents.attributes[*field].value(id);
+            let attribute = &contents.attributes[*field];
+            let value =
+                if loading.has_arrays { attribute.numbers(id) } else { attribute.value(id) };
             if !value.is_null() {
                 row.set(name, value);
             }

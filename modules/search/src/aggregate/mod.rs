@@ -1,8 +1,11 @@
 //! [`Aggregation`]: FT.AGGREGATE, which passes the matches of a query through steps.
 
+mod collection;
 mod cursors;
 mod documents;
+mod extreme;
 mod groups;
+mod moments;
 mod pipeline;
 mod reducer;
 mod request;
@@ -12,6 +15,7 @@ use std::time::Duration;
 use ferrokit_module::env::Env;
 use ferrokit_module::{Db, Frontend, Result};
 
+pub use self::collection::Collection;
 pub(crate) use self::cursors::{Cursor, Cursors};
 use self::documents::{Documents, Loading};
 pub(crate) use self::pipeline::Pipeline;

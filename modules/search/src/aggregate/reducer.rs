@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 
 use ferrokit_module::Result;
 
+use super::collection::{Collected, Collection};
+use super::extreme::Extreme;
+use super::moments::Moments;
 use crate::codec::{Decoder, Encoder};
 use crate::order::{SortBy, SortKey};
 use crate::refusals::{self, refusal, shown};
@@ -17,7 +20,7 @@ const SAMPLE_LEN_MAX: usize = 1000;
 pub struct Reducer {
     /// The function.
     pub reduction: Reduction,
-    /// The property that it reads. [`Reduction::Count`] reads none.
+    /// The property that it reads. [`Reduction::Count`] and [`Reduction::Collect`] do not use it.
     pub property: String,
     /// AS: the property that gets the result.
     pub name: String,
@@ -33,9 +36,9 @@ pub enum Reduction {
     CountDistinct,
     /// The sum.
     Sum,
-    /// The least number.
+    /// The least number, or the least text of a group without numbers.
     Min,
-    /// The greatest number.
+    /// The greatest number, or the greatest text of a group without numbers.
     Max,
     /// The mean.
     Average,
@@ -49,6 +52,8 @@ pub enum Reduction {
     FirstValue(Option<SortBy>),
     /// A list of this many values.
     RandomSample(usize),
+    /// A list of rows.
+    Collect(Collection),
 }
 
 impl Reducer {
@@ -64,7 +69,7 @@ impl Reducer {
         let all = arguments.all(Words::property)?.join(",");
         let generated = format!("__generated_alias{function}{all}").to_lowercase();
         // Some clients give COUNT an argument.
-        let property = if arguments.is_empty() && function == "COUNT" {
+        let property = if function == "COLLECT" || arguments.is_empty() && function == "COUNT" {
             String::new()
         } else {
             arguments.property()?
@@ -78,6 +83,7 @@ impl Reducer {
             "AVG" => Reduction::Average,
             "STDDEV" => Reduction::StandardDeviation,
             "QUANTILE" => Reduction::Quantile(arguments.float()?),
+            "COLLECT" => Reduction::Collect(Collection::parse(&mut arguments)?),
             "TOLIST" => Reduction::ToList,
             "FIRST_VALUE" if arguments.take("BY") => {
                 Reduction::FirstValue(Some(SortBy::parse(&mut arguments)?))
@@ -100,16 +106,19 @@ impl Reducer {
                 Err(refusals::INVALID_QUANTILE)
             }
             Reduction::RandomSample(len) if len > SAMPLE_LEN_MAX => Err(refusals::SAMPLE_TOO_LARGE),
+            Reduction::Collect(ref collection) => collection.check(),
             _ => Ok(()),
         }
     }
 
     /// The properties that it reads.
-    pub(super) fn properties(&self) -> impl Iterator<Item = &str> {
-        let order =
-            if let Reduction::FirstValue(by) = &self.reduction { by.as_ref() } else { None };
-        let own = (self.reduction != Reduction::Count).then_some(&*self.property);
-        own.into_iter().chain(order.map(|by| &*by.property))
+    pub(super) fn properties(&self) -> Vec<&str> {
+        match &self.reduction {
+            Reduction::Count => Vec::new(),
+            Reduction::FirstValue(Some(by)) => vec![&self.property, &by.property],
+            Reduction::Collect(collection) => collection.reads().collect(),
+            _ => vec![&self.property],
+        }
     }
 
     pub(super) fn start(&self) -> State {
@@ -117,6 +126,9 @@ impl Reducer {
             Reduction::CountDistinct | Reduction::ToList => State::Distinct(BTreeSet::new()),
             Reduction::Quantile(_) => State::Numbers(Vec::new()),
             Reduction::FirstValue(_) | Reduction::RandomSample(_) => State::First(BTreeSet::new()),
+            Reduction::Min => State::Extreme(Extreme::new(false)),
+            Reduction::Max => State::Extreme(Extreme::new(true)),
+            Reduction::Collect(ref collection) => State::Collected(collection.start()),
             _ => State::Moments(Moments::NONE),
         }
     }
@@ -128,6 +140,13 @@ impl Reducer {
         match (state, &self.reduction) {
             (State::Moments(moments), Reduction::Count) => moments.count += 1.0,
             (State::Moments(moments), _) => numbers.for_each(|it| moments.merge(Moments::of(it))),
+            (State::Extreme(extreme), _) => {
+                return value.elements().iter().map(|it| extreme.add(it)).sum();
+            }
+            (State::Collected(collected), Reduction::Collect(collection)) => {
+                return collection.add(collected, row);
+            }
+            (State::Collected(_), _) => {}
             (State::Numbers(all), _) => {
                 return numbers.map(|it| all.push(it)).count() * size_of::<f64>();
             }
@@ -171,18 +190,19 @@ impl Reducer {
         let before = input.0.len();
         match state {
             State::Moments(moments) => {
-                let mut other = Moments::NONE;
-                other
-                    .numbers()
-                    .into_iter()
-                    .try_for_each(|it| input.float().map(|read| *it = read))?;
-                moments.merge(other);
+                moments.merge(Moments::decode(input)?);
                 return Ok(0);
+            }
+            State::Extreme(extreme) => extreme.merge(input)?,
+            State::Collected(collected) => {
+                if let Reduction::Collect(collection) = &self.reduction {
+                    return collection.merge(collected, input);
+                }
             }
             State::Numbers(all) => all.append(&mut input.list(Decoder::float)?),
             State::Distinct(known) => known.extend(input.list::<_, Vec<_>>(Value::decode)?),
             State::First(first) => input.list(|input| {
-                let key = SortKey { is_descending: input.flag()?, value: Value::decode(input)? };
+                let key = SortKey::decode(input)?;
                 self.offer(first, key, Value::decode(input)?);
                 Ok(())
             })?,
@@ -196,7 +216,11 @@ impl Reducer {
             (State::Numbers(numbers), Reduction::Quantile(share)) => {
                 quantile(numbers, *share).into()
             }
-            (State::Numbers(_), _) => Value::Null,
+            (State::Extreme(extreme), _) => extreme.finish(),
+            (State::Collected(collected), Reduction::Collect(collection)) => {
+                collection.finish(collected)
+            }
+            (State::Numbers(_) | State::Collected(_), _) => Value::Null,
             (State::Distinct(known), Reduction::ToList) => Value::List(known.into_iter().collect()),
             (State::Distinct(known), _) => (known.len() as f64).into(),
             (State::First(mut first), Reduction::FirstValue(_)) => {
@@ -218,6 +242,8 @@ fn quantile(mut numbers: Vec<f64>, share: f64) -> f64 {
 /// What a reducer remembers of one group.
 pub(super) enum State {
     Moments(Moments),
+    Extreme(Extreme),
+    Collected(Collected),
     Numbers(Vec<f64>),
     Distinct(BTreeSet<Value>),
     /// The values with the least keys. For a sample, the keys are random.
@@ -227,68 +253,15 @@ pub(super) enum State {
 impl State {
     pub(super) fn encode(self, out: &mut Encoder) {
         match self {
-            Self::Moments(mut moments) => {
-                moments.numbers().into_iter().for_each(|it| out.float(*it))
-            }
+            Self::Moments(moments) => moments.encode(out),
+            Self::Extreme(extreme) => extreme.encode(out),
+            Self::Collected(collected) => collected.encode(out),
             Self::Numbers(numbers) => out.list(numbers, Encoder::float),
             Self::Distinct(known) => out.list(known, |out, value| value.encode(out)),
             Self::First(first) => out.list(first, |out, (key, value)| {
-                out.flag(key.is_descending);
-                key.value.encode(out);
+                key.encode(out);
                 value.encode(out);
             }),
-        }
-    }
-}
-
-#[derive(Clone, Copy)]
-pub(super) struct Moments {
-    count: f64,
-    sum: f64,
-    /// The sum of the squared distances from the mean.
-    spread: f64,
-    least: f64,
-    greatest: f64,
-}
-
-impl Moments {
-    const NONE: Self = Self {
-        count: 0.0,
-        sum: 0.0,
-        spread: 0.0,
-        least: f64::INFINITY,
-        greatest: f64::NEG_INFINITY,
-    };
-
-    fn of(number: f64) -> Self {
-        Self { count: 1.0, sum: number, spread: 0.0, least: number, greatest: number }
-    }
-
-    fn numbers(&mut self) -> [&mut f64; 5] {
-        [&mut self.count, &mut self.sum, &mut self.spread, &mut self.least, &mut self.greatest]
-    }
-
-    /// The formula of Chan, Golub and LeVeque.
-    fn merge(&mut self, other: Self) {
-        if self.count > 0.0 && other.count > 0.0 {
-            let gap = other.sum / other.count - self.sum / self.count;
-            self.spread += gap * gap * self.count * other.count / (self.count + other.count);
-        }
-        self.spread += other.spread;
-        self.count += other.count;
-        self.sum += other.sum;
-        self.least = self.least.min(other.least);
-        self.greatest = self.greatest.max(other.greatest);
-    }
-
-    fn result(self, reduction: &Reduction) -> f64 {
-        match reduction {
-            Reduction::Sum => self.sum,
-            Reduction::Min => self.least,
-            Reduction::Max => self.greatest,
-            Reduction::Average => self.sum / self.count,
-            Reduction::StandardDeviation => (self.spread / (self.count - 1.0).max(1.0)).sqrt(),
-            _ => self.count,
         }
     }
 }

@@ -92,13 +92,24 @@ impl Record {
         let id = input.word()?;
         let arguments: Vec<&[u8]> = input.list(Decoder::bytes)?;
         let schema = Arc::new(Schema::new(Definition::parse(Words::new(&arguments))?)?);
-        let synonyms = input.list(|input| Ok((input.string()?, input.list(Decoder::string)?)))?;
-        Ok(Self { name: name.to_owned(), id, schema, synonyms })
+        let mut record = Self { name: name.to_owned(), id, schema, synonyms: BTreeMap::new() };
+        for _ in 0..input.integer()? {
+            // A stored word may be in lower case, and yet not folded.
+            record.add_synonym(&input.string()?, input.list::<_, Vec<_>>(Decoder::string)?);
+        }
+        Ok(record)
     }
 
-    /// The words that share a group with a word in lower case, which is among them.
+    pub(crate) fn add_synonym(&mut self, word: &str, groups: impl IntoIterator<Item = String>) {
+        self.synonyms.entry(self.schema.language.fold(word)).or_default().extend(groups);
+    }
+
+    /// The words that share a group with a word, which is among them.
     pub(crate) fn synonyms_of(&self, word: &str) -> Option<Vec<String>> {
-        let groups = self.synonyms.get(word)?;
+        if self.synonyms.is_empty() {
+            return None;
+        }
+        let groups = self.synonyms.get(&self.schema.language.fold(word))?;
         let sharing = self.synonyms.iter().filter(|(_, others)| !others.is_disjoint(groups));
         Some(sharing.map(|(word, _)| word.clone()).collect())
     }

@@ -60,9 +60,20 @@ fn write_value(value: &Value, reply: &mut Reply) {
     match value {
         Value::List(values) => {
             reply.array(values.len());
-            values.iter().for_each(|value| write_value(value, reply));
+            values.iter().for_each(|value| write_element(value, reply));
         }
         value => reply.bulk_or_null(value.as_bytes().as_deref()),
+    }
+}
+
+/// A list in a list is an entry of COLLECT, in which names and values alternate.
+fn write_element(element: &Value, reply: &mut Reply) {
+    match element {
+        Value::List(entry) if entry.len().is_multiple_of(2) => {
+            reply.map(entry.len() / 2);
+            entry.iter().for_each(|value| write_value(value, reply));
+        }
+        value => write_value(value, reply),
     }
 }
 

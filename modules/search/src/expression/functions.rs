@@ -14,6 +14,7 @@ use crate::value::Value;
 
 const FORMATTED_BYTES_MAX: usize = 16 << 20;
 const SPLIT_PARTS_MAX: usize = 1024;
+const TIME_PATTERN: &str = "%FT%TZ";
 
 type Arguments<'a> = [Cow<'a, Value>];
 type Run = fn(&Arguments<'_>) -> Result<Value>;
@@ -49,7 +50,7 @@ static FUNCTIONS: &[Function] = &[
     function("format", 1..=usize::MAX, format),
     function("split", 1..=3, |it| Ok(or_null(split(it)))),
     function("timefmt", 1..=2, |it| Ok(or_null(format_time(it)))),
-    function("parsetime", 2..=2, |it| of_texts(it, parse_time)),
+    function("parsetime", 1..=2, |it| Ok(or_null(parse_time(it)))),
     function("minute", 1..=1, |it| of_number(it, |time| (time / 60.0).floor() * 60.0)),
     function("hour", 1..=1, |it| of_number(it, |time| (time / 3600.0).floor() * 3600.0)),
     function("day", 1..=1, |it| of_date(it, |date| Date { second: 0, ..date }.timestamp())),
@@ -94,7 +95,9 @@ fn of_texts(arguments: &Arguments<'_>, compute: fn(&[u8], &[u8]) -> Value) -> Re
 }
 
 fn occurrences(text: &[u8], part: &[u8]) -> Value {
-    (lossy(text).matches(&*lossy(part)).count() as f64).into()
+    let count =
+        if part.is_empty() { text.len() + 1 } else { lossy(text).matches(&*lossy(part)).count() };
+    (count as f64).into()
 }
 
 /// A negative offset counts from the end, and a count of -1 takes the rest.
@@ -159,11 +162,16 @@ fn byte_set(bytes: &[u8]) -> [bool; 256] {
 }
 
 fn format_time(arguments: &Arguments<'_>) -> Option<String> {
-    time::format(Date::at(arguments[0].as_number()?)?, &lossy(&text_or(arguments, 1, "%FT%TZ")?))
+    time::format(
+        Date::at(arguments[0].as_number()?)?,
+        &lossy(&text_or(arguments, 1, TIME_PATTERN)?),
+    )
 }
 
-fn parse_time(text: &[u8], pattern: &[u8]) -> Value {
-    or_null(time::parse(&lossy(text), &lossy(pattern)).map(|timestamp| timestamp as f64))
+fn parse_time(arguments: &Arguments<'_>) -> Option<f64> {
+    let text = arguments[0].as_bytes()?;
+    let pattern = text_or(arguments, 1, TIME_PATTERN)?;
+    time::parse(&lossy(&text), &lossy(&pattern)).map(|timestamp| timestamp as f64)
 }
 
 /// Each place is a text, or two numbers.

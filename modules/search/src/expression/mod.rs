@@ -94,11 +94,20 @@ impl Node {
             Self::Not(node) => (!node.evaluate(row)?.is_true()).into(),
             Self::Binary(operator, nodes) => operator.apply(nodes, row)?,
             Self::Call(function, nodes) => {
-                let values: Result<Vec<_>> = nodes.iter().map(|node| node.evaluate(row)).collect();
+                let values: Result<Vec<_>> = nodes.iter().map(|node| node.first(row)).collect();
                 (function.run)(&values?)?
             }
         };
         Ok(Cow::Owned(computed))
+    }
+
+    /// Functions and arithmetic take the first element of a list.
+    fn first<'v>(&'v self, row: &'v Row) -> Result<Cow<'v, Value>> {
+        Ok(match self.evaluate(row)? {
+            Cow::Borrowed(value) => Cow::Borrowed(value.first()),
+            Cow::Owned(list @ Value::List(_)) => Cow::Owned(list.first().clone()),
+            owned => owned,
+        })
     }
 }
 
@@ -108,13 +117,27 @@ impl Operator {
         Ok(match self {
             Self::Or => (left.is_true() || right.evaluate(row)?.is_true()).into(),
             Self::And => (left.is_true() && right.evaluate(row)?.is_true()).into(),
-            Self::Compare(holds) => holds(compare(&left, &*right.evaluate(row)?)).into(),
-            Self::Compute(compute) => match (operand(&left)?, operand(&*right.evaluate(row)?)?) {
+            Self::Compare(holds) => compares(holds, &left, &*right.evaluate(row)?).into(),
+            Self::Compute(compute) => match (operand(left.first())?, operand(&*right.first(row)?)?)
+            {
                 (Some(left), Some(right)) => compute(left, right).into(),
                 _ => Value::Null,
             },
         })
     }
+}
+
+/// A list satisfies a comparison with a single value if any element does, and `!=` if all do.
+fn compares(holds: fn(Option<Ordering>) -> bool, left: &Value, right: &Value) -> bool {
+    let is_negation = holds(None);
+    let decides = |left, right| holds(compare(left, right)) != is_negation;
+    let is_decided = match (left, right) {
+        (Value::List(_), Value::List(_)) => decides(left, right),
+        (Value::List(values), _) => values.iter().any(|left| decides(left, right)),
+        (_, Value::List(values)) => values.iter().any(|right| decides(left, right)),
+        _ => decides(left, right),
+    };
+    is_decided != is_negation
 }
 
 /// A text counts as a number beside a number. Null equals only null, and has no order.
@@ -177,6 +200,17 @@ mod tests {
             ),
             ("timefmt(month(951782400), '%F %a')", "2000-02-01 Tue"),
             ("floor(geodistance('13.361389,38.115556', 15.087269, 37.502669))", "166274"),
+            ("parsetime(timefmt(951786061))", "951786061"),
+            ("parsetime('2000 060 02:01 PM +0130', '%Y %j %I:%M %p %z')", "951827460"),
+            ("parsetime('951786061', '%s')", "951786061"),
+            (
+                "timefmt(1609462861, '%c|%x|%X|%r')",
+                "Fri Jan  1 01:01:01 2021|01/01/21|01:01:01|01:01:01 AM",
+            ),
+            ("timefmt(1609462861, '%C %G %g %V %U %W')", "20 2020 20 53 00 00"),
+            ("contains('é', '') - strlen('é')", "1"),
+            ("(split(@s) == 'World') + 2 * (split(@s) != 'World') + 4 * ('x' != split(@s))", "5"),
+            ("upper(split(@s))", "HELLO"),
             ("nothing(1)", "Unknown function name 'nothing'"),
         ];
         for (text, result) in cases {

@@ -16,6 +16,7 @@ const DEPTH_MAX: usize = 64;
 /// For the height of the tree, which a chain such as `a + b + c` adds to without recursion.
 const HEIGHT_MAX: usize = 256;
 const TEXT_BYTES_MAX: usize = 64 << 10;
+const EXACT_DIGITS: usize = f64::DIGITS as usize;
 const POWER: u8 = 6;
 
 /// Each with its precedence. A sign comes before any other that begins it.
@@ -52,6 +53,16 @@ struct Parser<'e> {
     parameters: &'e Parameters,
     parameter_work: usize,
     depth: usize,
+}
+
+/// The value of a parameter. A decimal number counts as one, as it would in the expression. Digits
+/// that a number would not keep, such as those of `007` or of a long id, stay a text.
+fn constant_of(value: &[u8]) -> Value {
+    let digits = value.strip_prefix(b"-").unwrap_or(value);
+    let is_decimal = digits.iter().all(|byte| byte.is_ascii_digit() || *byte == b'.');
+    let is_padded = matches!(digits, [b'0', b'0'..=b'9', ..]);
+    let is_number = is_decimal && !is_padded && digits.len() <= EXACT_DIGITS;
+    parse_number(value).filter(|_| is_number).map_or_else(|| value.into(), Value::Number)
 }
 
 fn height(node: &Node) -> usize {
@@ -98,7 +109,7 @@ impl<'e> Parser<'e> {
         } else if self.take("$") {
             let name = self.name()?;
             let value = value_of(self.parameters, name.as_bytes(), &mut self.parameter_work)?;
-            Ok(Node::Constant(value.into()))
+            Ok(Node::Constant(constant_of(value)))
         } else if self.rest.starts_with(['"', '\'']) {
             self.string()
         } else if self.rest.starts_with(|first: char| first.is_ascii_digit() || first == '.') {

@@ -64,11 +64,41 @@ impl Date {
     pub(super) fn day_of_year(self) -> i64 {
         self.days() - Self { month: 1, day: 1, ..self }.days()
     }
+
+    /// The same time on another day of the year, from 0.
+    fn on_day(self, day_of_year: i64) -> Self {
+        let days = self.days() - self.day_of_year() + day_of_year;
+        let calendar::Date { year, month, day } = calendar::Date::from_unix_days(days);
+        Self { year, month, day, ..self }
+    }
+
+    /// Week 1 begins on the year's first such day of the week.
+    fn week(self, first_day: i64) -> i64 {
+        (self.day_of_year() + 7 - (self.day_of_week() - first_day).rem_euclid(7)) / 7
+    }
+
+    /// The year and the week by ISO 8601, which are those of the week's Thursday.
+    fn iso_week(self) -> (i64, i64) {
+        let thursday = self.days() - (self.day_of_week() + 6) % 7 + 3;
+        let year = calendar::Date::from_unix_days(thursday).year;
+        (year, (thursday - Self { year, ..Self::EPOCH }.days()) / 7 + 1)
+    }
 }
 
 /// Replaces the conversions that stand for several others.
 fn expanded(pattern: &str) -> Option<String> {
-    let short = [("%F", "%Y-%m-%d"), ("%T", "%H:%M:%S"), ("%R", "%H:%M"), ("%D", "%m/%d/%y")];
+    let short = [
+        ("%c", "%a %b %e %T %Y"),
+        ("%x", "%D"),
+        ("%X", "%T"),
+        ("%r", "%I:%M:%S %p"),
+        ("%F", "%Y-%m-%d"),
+        ("%T", "%H:%M:%S"),
+        ("%R", "%H:%M"),
+        ("%D", "%m/%d/%y"),
+        ("%n", "\n"),
+        ("%t", "\t"),
+    ];
     let expand =
         |part: &str| short.iter().fold(part.to_owned(), |text, (from, to)| text.replace(from, to));
     let parts = pattern.split("%%").map(expand);
@@ -91,6 +121,12 @@ pub(super) fn format(date: Date, pattern: &str) -> Option<String> {
         let written = match pattern.next()? {
             'Y' => write!(text, "{}", date.year),
             'y' => write!(text, "{:02}", date.year.rem_euclid(100)),
+            'C' => write!(text, "{:02}", date.year.div_euclid(100)),
+            'G' => write!(text, "{}", date.iso_week().0),
+            'g' => write!(text, "{:02}", date.iso_week().0.rem_euclid(100)),
+            'V' => write!(text, "{:02}", date.iso_week().1),
+            'U' => write!(text, "{:02}", date.week(0)),
+            'W' => write!(text, "{:02}", date.week(1)),
             'm' => write!(text, "{:02}", date.month),
             'd' => write!(text, "{:02}", date.day),
             'e' => write!(text, "{:2}", date.day),
@@ -120,8 +156,10 @@ pub(super) fn format(date: Date, pattern: &str) -> Option<String> {
 /// The timestamp of a text. `None` if the text does not fit the pattern.
 pub(super) fn parse(mut text: &str, pattern: &str) -> Option<i64> {
     let pattern = expanded(pattern)?;
+    let has_half_days = pattern.contains("%I");
     let mut pattern = pattern.chars();
     let mut date = Date::EPOCH;
+    let mut afternoon = 0;
     let text = &mut text;
     while let Some(character) = pattern.next() {
         match character {
@@ -131,6 +169,12 @@ pub(super) fn parse(mut text: &str, pattern: &str) -> Option<i64> {
                 'm' => date.month = take_number(text, 2, 1..=12)?,
                 'd' | 'e' => date.day = take_number(text, 2, 1..=31)?,
                 'H' => date.second += 3600 * take_number(text, 2, 0..=23)?,
+                'j' => date = date.on_day(take_number(text, 3, 1..=366)? - 1),
+                's' => date = Date::at(take_number(text, 15, 0..=i64::MAX)? as f64)?,
+                'I' => date.second += 3600 * (take_number(text, 2, 1..=12)? % 12),
+                'p' => afternoon = take_name(text, &["AM", "PM"])?,
+                'z' => date.second -= take_zone(text)?,
+                'Z' => _ = take_name(text, &["GMT", "UTC"])?,
                 'M' => date.second += 60 * take_number(text, 2, 0..=59)?,
                 'S' => date.second += take_number(text, 2, 0..=60)?,
                 'B' | 'b' | 'h' => date.month = 1 + take_name(text, &MONTHS)?,
@@ -138,11 +182,24 @@ pub(super) fn parse(mut text: &str, pattern: &str) -> Option<i64> {
                 '%' => *text = text.strip_prefix('%')?,
                 _ => return None,
             },
-            ' ' => *text = text.trim_start(),
+            ' ' | '\n' | '\t' => *text = text.trim_start(),
             _ => *text = text.strip_prefix(character)?,
         }
     }
-    Some(date.timestamp())
+    Some(date.timestamp() + if has_half_days { afternoon * 12 * 3600 } else { 0 })
+}
+
+/// Takes `Z`, `+hh`, `+hhmm` or `+hh:mm`, and returns the seconds that the zone is ahead of UTC.
+fn take_zone(text: &mut &str) -> Option<i64> {
+    let sign = take_name(text, &["-", "Z", "+"])? - 1;
+    if sign == 0 {
+        return Some(0);
+    }
+    let hours = take_number(text, 2, 0..=24)?;
+    *text = text.strip_prefix(':').unwrap_or(text);
+    let has_minutes = text.starts_with(|next: char| next.is_ascii_digit());
+    let minutes = if has_minutes { take_number(text, 2, 0..=59)? } else { 0 };
+    Some(sign * (3600 * hours + 60 * minutes))
 }
 
 fn take_number(text: &mut &str, digits_max: usize, range: RangeInclusive<i64>) -> Option<i64> {
@@ -154,7 +211,10 @@ fn take_number(text: &mut &str, digits_max: usize, range: RangeInclusive<i64>) -
 
 /// Takes one of the names, or its first three letters, and returns its index.
 fn take_name(text: &mut &str, names: &[&str]) -> Option<i64> {
-    let mut forms = names.iter().zip(0..).flat_map(|(name, at)| [(*name, at), (&name[..3], at)]);
+    let mut forms = names
+        .iter()
+        .zip(0..)
+        .flat_map(|(name, at)| [(*name, at), (name.get(..3).unwrap_or(name), at)]);
     let (form, index) = forms
         .find(|(form, _)| text.get(..form.len()).is_some_and(|it| it.eq_ignore_ascii_case(form)))?;
     *text = &text[form.len()..];

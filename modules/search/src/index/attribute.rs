@@ -99,6 +99,12 @@ impl Attribute {
         .unwrap_or_default()
     }
 
+    /// All numbers of a document. Several are a list.
+    pub(crate) fn numbers(&self, id: u32) -> Value {
+        let codes = self.ranges().into_iter().flat_map(|ranges| ranges.column().get(id));
+        Value::of_all(codes.map(|code| number_of(code).into()).collect())
+    }
+
     /// Returns whether anything has changed.
     pub(super) fn set(&mut self, id: u32, is_member: bool, values: &Values) -> io::Result<bool> {
         let mut has_changed = match &mut self.lookup {

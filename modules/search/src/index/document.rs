@@ -66,8 +66,8 @@ impl StringList {
         self.ends.push(self.bytes.len());
     }
 
-    pub(super) fn push_lowercase(&mut self, string: &[u8]) {
-        push_lowercase(&mut self.bytes, string);
+    pub(super) fn push_folded(&mut self, string: &[u8], language: Language) {
+        push_folded(&mut self.bytes, string, language);
         self.ends.push(self.bytes.len());
     }
 
@@ -87,11 +87,10 @@ impl StringList {
 }
 
 /// What is not UTF-8 is taken for ASCII.
-pub(crate) fn push_lowercase(out: &mut Vec<u8>, string: &[u8]) {
-    match (!string.is_ascii()).then(|| str::from_utf8(string).ok()).flatten() {
-        Some(text) => {
-            out.extend(text.chars().flat_map(char::to_lowercase).collect::<String>().bytes())
-        }
+pub(crate) fn push_folded(out: &mut Vec<u8>, string: &[u8], language: Language) {
+    let is_simple = string.is_ascii() && !language.has_dotless_i();
+    match (!is_simple).then(|| str::from_utf8(string).ok()).flatten() {
+        Some(text) => out.extend(language.fold(text).bytes()),
         None => out.extend(string.iter().map(u8::to_ascii_lowercase)),
     }
 }

@@ -27,7 +27,7 @@ use ferrokit_module::{Db, Result};
 pub(crate) use self::attribute::Attribute;
 pub(crate) use self::backlog::unembedded_text;
 pub(crate) use self::contents::{Contents, Space};
-pub(crate) use self::document::push_lowercase;
+pub(crate) use self::document::push_folded;
 pub(crate) use self::file::Saved;
 pub(crate) use self::ids::Lease;
 pub(crate) use self::journal::Journal;

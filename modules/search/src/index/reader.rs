@@ -111,7 +111,12 @@ impl Inputs {
         }
         for (input, (field, values)) in schema.fields().iter().zip(&mut document.fields).enumerate()
         {
-            let mut filling = Filling { field, source: schema.definition.source, values };
+            let mut filling = Filling {
+                field,
+                source: schema.definition.source,
+                language: schema.language,
+                values,
+            };
             let filled = match self.of_json.get(input) {
                 Some(matches) => matches.iter().try_for_each(|it| filling.add_json(it.borrowed())),
                 None => self.in_hash(input).map_or(Ok(()), |bytes| filling.add_bytes(bytes)),
@@ -194,6 +199,8 @@ pub(crate) fn value_of_json(json: ValueRef<'_>) -> Value {
 struct Filling<'f> {
     field: &'f Field,
     source: Source,
+    /// That of the index, because a query does not know the language of a document.
+    language: Language,
     values: &'f mut Values,
 }
 
@@ -280,7 +287,7 @@ impl Filling<'_> {
             if keeps_case {
                 strings.push(tag)
             } else {
-                strings.push_lowercase(tag)
+                strings.push_folded(tag, self.language)
             }
             if strings.get(VALUES_MAX).is_some() {
                 return Err(too_many());
@@ -294,7 +301,7 @@ impl Filling<'_> {
         if self.field.is_sortable && sort_key.get(0).is_none() {
             match keeps_case || self.field.is_unnormalized || self.source == Source::Json {
                 true => sort_key.push(text),
-                false => sort_key.push_lowercase(text),
+                false => sort_key.push_folded(text, self.language),
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use ferrokit_fulltext::Options;
+use ferrokit_fulltext::{Language, Options};
 
 use super::Plan;
 use crate::refusals::shown;
@@ -99,16 +99,31 @@ impl Printer<'_> {
         }
     }
 
+    fn word(&mut self, word: &str, fields: &str) {
+        if self.schema.text.stop_words().contains(word) && !self.options.keep_stop_words {
+            return;
+        }
+        if self.options.verbatim {
+            return self.line(&format!("{fields}{word}"));
+        }
+        let stem = self.options.language.stem(word);
+        self.block(&format!("{fields}UNION"), |printer| {
+            printer.line(&format!("{fields}{word}"));
+            printer.line(&format!("{fields}+{stem}(expanded)"));
+        });
+    }
+
     fn term(&mut self, term: &Term, fields: &str) {
         match term {
-            Term::Word(word) if self.schema.text.stop_words().contains(word) => {}
-            Term::Word(word) if self.options.verbatim => self.line(&format!("{fields}{word}")),
-            Term::Word(word) => self.block(&format!("{fields}UNION"), |printer| {
-                let word = word.to_lowercase();
-                printer.line(&format!("{fields}{word}"));
-                printer
-                    .line(&format!("{fields}+{}(expanded)", printer.options.language.stem(&word)));
-            }),
+            Term::Word(text) => match &*self.options.language.split(text) {
+                [word] => self.word(word, fields),
+                words if self.options.language == Language::CHINESE => {
+                    self.block("INTERSECT", |it| {
+                        words.iter().for_each(|word| it.word(word, fields))
+                    });
+                }
+                _ => self.line(&format!("{fields}EXACT{{{text}}}")),
+            },
             Term::Phrase(text) => self.line(&format!("{fields}EXACT{{{text}}}")),
             Term::Pattern(pattern) => self.line(&format!("{fields}{}", of_pattern(pattern))),
             Term::Fuzzy(word, _) => self.line(&format!("{fields}FUZZY{{{word}}}")),

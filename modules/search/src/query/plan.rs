@@ -2,7 +2,7 @@
 
 use std::ops::{Bound, RangeInclusive};
 
-use ferrokit_fulltext::{self as fulltext, FieldId, Options, Query as TextQuery, Scorer};
+use ferrokit_fulltext::{FieldId, Language, Options, Query as TextQuery, Scorer};
 use ferrokit_module::Result;
 use ferrokit_vectors as vectors;
 
@@ -11,7 +11,7 @@ use super::scaling::Scaling;
 use crate::catalog::Record;
 use crate::columns::code_of;
 use crate::geo::Circle;
-use crate::index::push_lowercase;
+use crate::index::push_folded;
 use crate::refusals::{self, shown};
 use crate::schema::{Field, FieldKind, VectorOptions, language_named};
 use crate::settings::Limits;
@@ -21,6 +21,8 @@ use crate::value::Name;
 /// They are all looked up under one lock.
 const LEAVES_MAX: usize = 2048;
 const TAGS_MAX: usize = 1 << 16;
+/// For the words that are separated from Chinese text.
+const WORDS_MAX: usize = 4096;
 
 pub(crate) struct Plan {
     pub(super) root: Clause,
@@ -68,7 +70,8 @@ impl Plan {
     pub(crate) fn new(record: &Record, query: &Query, tree: &Tree, limits: Limits) -> Result<Self> {
         let (scorer, scaling) = Scaling::of(query, &limits)?;
         let options = text_options(record, query, scorer, &limits)?;
-        let mut planner = Planner { record, query, options, limits, leaves: Vec::new(), tags: 0 };
+        let mut planner =
+            Planner { record, query, options, limits, leaves: Vec::new(), tags: 0, words: 0 };
         let fields = query.in_fields.as_deref().map(|names| planner.text_fields(names, true));
         let tuning = Tuning { weight: None, slop: query.slop, in_order: Some(query.is_in_order) };
         let scope = Scope { fields: fields.transpose()?, tuning };
@@ -130,6 +133,7 @@ struct Planner<'p> {
     limits: Limits,
     leaves: Vec<Leaf>,
     tags: usize,
+    words: usize,
 }
 
 impl<'p> Planner<'p> {
@@ -137,6 +141,9 @@ impl<'p> Planner<'p> {
     fn clause(&mut self, node: &Node, scope: &Scope) -> Result<Option<Clause>> {
         Ok(match node {
             Node::All => Some(Clause::All),
+            Node::Term(Term::Word(text)) if self.options.language == Language::CHINESE => {
+                self.unspaced_words(text, scope)?
+            }
             Node::Term(term) => self.term(term, scope)?,
             Node::And(nodes) => self.clauses(nodes, scope)?.map(|it| Clause::And(it, scope.tuning)),
             Node::Or(nodes) => self.clauses(nodes, scope)?.map(Clause::Or),
@@ -228,12 +235,12 @@ impl<'p> Planner<'p> {
         let schema = &self.record.schema;
         let query = match term {
             Term::Word(word) => {
-                let synonyms = self.record.synonyms_of(&word.to_lowercase());
+                let synonyms = self.record.synonyms_of(word);
                 let synonyms = synonyms.filter(|_| !self.query.is_verbatim);
                 synonyms.map_or_else(|| TextQuery::Word(word.clone()), TextQuery::Synonyms)
             }
             Term::Phrase(text) if text.is_empty() => self.empty_text(scope)?,
-            Term::Phrase(text) => TextQuery::Phrase(fulltext::words(text)),
+            Term::Phrase(text) => TextQuery::Phrase(self.options.language.words(text)),
             Term::Fuzzy(word, distance) => TextQuery::Fuzzy(word.clone(), *distance),
             Term::Pattern(pattern) if self.is_too_short(pattern) => return Ok(Some(NOTHING)),
             Term::Pattern(Pattern::Prefix(part)) => TextQuery::Prefix(part.clone()),
@@ -249,6 +256,21 @@ impl<'p> Planner<'p> {
             Some(fields) => Clause::Text(TextQuery::Fields(fields.clone(), query.into())),
             None => Clause::Text(query),
         }))
+    }
+
+    /// Chinese has no spaces, so one word of the syntax may be several words that must all match.
+    fn unspaced_words(&mut self, text: &str, scope: &Scope) -> Result<Option<Clause>> {
+        if self.record.synonyms_of(text).is_some() {
+            return self.term(&Term::Word(text.to_owned()), scope);
+        }
+        let words = self.options.language.split(text);
+        self.words += words.len();
+        if self.words > WORDS_MAX {
+            return Err(refusals::COMPLEX_TEXT_QUERY);
+        }
+        let terms = words.into_iter().map(|word| self.term(&Term::Word(word), scope));
+        let clauses: Vec<_> = terms.filter_map(Result::transpose).collect::<Result<_>>()?;
+        Ok((!clauses.is_empty()).then_some(Clause::And(clauses, scope.tuning)))
     }
 
     fn empty_text(&self, scope: &Scope) -> Result<TextQuery> {
@@ -283,7 +305,7 @@ impl<'p> Planner<'p> {
             let mut normalized = Vec::new();
             match field.kind {
                 FieldKind::Tag { is_case_sensitive: true, .. } => normalized.extend_from_slice(tag),
-                _ => push_lowercase(&mut normalized, tag),
+                _ => push_folded(&mut normalized, tag, self.record.schema.language),
             }
             normalized
         };

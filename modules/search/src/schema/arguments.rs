@@ -38,6 +38,9 @@ impl Definition {
             "STOPWORDS" => self.stop_words = Some(words.counted()?.all(Words::string)?),
             "TEMPORARY" => self.temporary_seconds = Some(words.integer()?),
             "SKIPINITIALSCAN" => self.skips_initial_scan = true,
+            // An index always has the set of its documents.
+            "INDEXALL" if words.take("ENABLE") || words.take("DISABLE") => {}
+            "INDEXALL" => return Err(words.bad("the value is ENABLE or DISABLE")),
             "MAXTEXTFIELDS" => self.has_many_text_fields = true,
             _ => {
                 let omission = OMISSIONS.iter().find(|it| **it == option);

@@ -37,7 +37,7 @@ pub struct Definition {
     pub temporary_seconds: Option<u32>,
     /// SKIPINITIALSCAN: the keys that exist are left out, until the next start.
     pub skips_initial_scan: bool,
-    /// MAXTEXTFIELDS: allows more than 32 TEXT fields.
+    /// MAXTEXTFIELDS. It is only reported, because any field may be a TEXT field without it.
     pub has_many_text_fields: bool,
     /// SCHEMA.
     pub fields: Vec<Field>,

@@ -19,8 +19,6 @@ use crate::refusals::{self, refusal, shown};
 
 const FIELDS_MAX: usize = 1024;
 const PREFIXES_MAX: usize = 1024;
-/// Without MAXTEXTFIELDS.
-const TEXT_FIELDS_MAX: usize = 32;
 
 pub(crate) struct Schema {
     pub(crate) definition: Definition,
@@ -64,7 +62,7 @@ impl Schema {
             }
         };
         let language = language_named(&definition.language)?;
-        let (text, text_ids) = text_schema(&definition);
+        let (text, text_ids) = text_schema(&definition, language);
         Ok(Self {
             definition,
             inputs,
@@ -126,7 +124,10 @@ pub(crate) fn language_named(name: &str) -> Result<Language> {
     Language::named(name).ok_or_else(|| refusals::invalid_language(shown(name)))
 }
 
-fn text_schema(definition: &Definition) -> (fulltext::Schema, Vec<Option<FieldId>>) {
+fn text_schema(
+    definition: &Definition,
+    language: Language,
+) -> (fulltext::Schema, Vec<Option<FieldId>>) {
     let mut fields = Vec::new();
     let id_of = |field: &Field| match field.kind {
         FieldKind::Text { weight, is_stemmed } if field.is_indexed => {
@@ -136,7 +137,8 @@ fn text_schema(definition: &Definition) -> (fulltext::Schema, Vec<Option<FieldId
         _ => None,
     };
     let ids = definition.fields.iter().map(id_of).collect();
-    let stop_words = definition.stop_words.as_ref().map_or_else(StopWords::default, StopWords::new);
+    let folded = |words: &Vec<String>| StopWords::new(words.iter().map(|word| language.fold(word)));
+    let stop_words = definition.stop_words.as_ref().map_or_else(StopWords::default, folded);
     (fulltext::Schema::new(fields, stop_words), ids)
 }
 
@@ -150,10 +152,6 @@ fn check(definition: &Definition) -> Result<()> {
     }
     if !(1..=PREFIXES_MAX).contains(&definition.prefixes.len()) {
         return Err(refusals::invalid_prefixes(PREFIXES_MAX));
-    }
-    let texts = fields.iter().filter(|it| matches!(it.kind, FieldKind::Text { .. })).count();
-    if texts > TEXT_FIELDS_MAX && !definition.has_many_text_fields {
-        return Err(refusals::too_many_text_fields(TEXT_FIELDS_MAX));
     }
     if !(0.0..=1.0).contains(&definition.score) {
         return Err(refusals::INVALID_SCORE);

@@ -52,7 +52,9 @@ impl Prepared {
         }
         let key_of = |hit: &Hit| match &search.sort_by {
             Some(by) => SortKey { value: hit.sort_key.clone(), is_descending: by.is_descending },
-            None if self.tree.nearest.is_some() => SortKey::ascending(hit.distance.clone()),
+            None if self.tree.nearest.is_some() && search.hamming.is_none() => {
+                SortKey::ascending(hit.distance.clone())
+            }
             None => SortKey::ascending((-hit.score).into()),
         };
         hits = first(hits, search.offset + search.count, key_of, pace).await?;

@@ -34,10 +34,6 @@ struct Summarize {
     separator: String,
 }
 
-fn parse_fields(words: &mut Words<'_>) -> Result<Vec<String>> {
-    if words.take("FIELDS") { words.counted()?.all(Words::string) } else { Ok(Vec::new()) }
-}
-
 fn parse_mark(words: &mut Words<'_>) -> Result<String> {
     Some(words.string()?)
         .filter(|it| it.len() <= MARK_BYTES_MAX)
@@ -51,26 +47,32 @@ impl Markup {
 
     pub(super) fn parse_highlight(&mut self, words: &mut Words<'_>) -> Result<()> {
         let Tags { open, close } = Tags::default();
-        let mut highlight =
-            Highlight { fields: parse_fields(words)?, open: open.into(), close: close.into() };
-        if words.take("TAGS") {
-            highlight.open = parse_mark(words)?;
-            highlight.close = parse_mark(words)?;
+        let default = || Highlight { fields: Vec::new(), open: open.into(), close: close.into() };
+        let highlight = self.highlight.get_or_insert_with(default);
+        loop {
+            if words.take("FIELDS") {
+                highlight.fields.extend(words.counted()?.all(Words::string)?);
+            } else if words.take("TAGS") {
+                highlight.open = parse_mark(words)?;
+                highlight.close = parse_mark(words)?;
+            } else {
+                return Ok(());
+            }
         }
-        self.highlight = Some(highlight);
-        Ok(())
     }
 
     pub(super) fn parse_summarize(&mut self, words: &mut Words<'_>) -> Result<()> {
         let default = Summary::default();
-        let summarize = self.summarize.insert(Summarize {
-            fields: parse_fields(words)?,
+        let summarize = self.summarize.get_or_insert(Summarize {
+            fields: Vec::new(),
             fragments: default.fragments,
             words: default.words,
             separator: default.separator.into(),
         });
         loop {
-            if words.take("FRAGS") {
+            if words.take("FIELDS") {
+                summarize.fields.extend(words.counted()?.all(Words::string)?);
+            } else if words.take("FRAGS") {
                 summarize.fragments = words.integer::<u16>()?.into();
             } else if words.take("LEN") {
                 summarize.words = words.integer::<u16>()?.into();

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use ferrokit_module::{Db, Frontend, Result};
 
 pub use self::hits::{Hit, Hits};
-use self::ranking::{Order, Ranked};
+use self::ranking::{Order, Ranked, resemblance};
 pub use self::request::{Content, Search};
 use crate::catalog::{DATABASE, Opened, View};
 use crate::pace::Pace;
@@ -143,7 +143,7 @@ impl<'r> Run<'r> {
             }
         }
         let mut payload = Projection::new(schema);
-        if search.with_payloads {
+        if search.with_payloads || search.hamming.is_some() {
             add_payload(&mut payload, schema)?;
         }
         let order = Order::new(search, schema, plan)?;
@@ -203,11 +203,16 @@ impl<'r> Run<'r> {
         }
         properties.fill(content);
         let payload = self.payload.load(db, &key).await?.unwrap_or_default();
+        let payload = payload.value(PAYLOAD);
+        let score = match &self.prepared.search.hamming {
+            Some(wanted) => resemblance(&payload.as_bytes().unwrap_or_default(), wanted),
+            None => ranked.score.unwrap_or_default(),
+        };
         Ok(Some(Hit {
             key,
-            score: ranked.score.unwrap_or_default(),
+            score,
             properties,
-            payload: payload.value(PAYLOAD).clone(),
+            payload: payload.clone(),
             sort_key: ranked.key.value,
             distance: matches.nearest_distance(ranked.id).map_or(Value::Null, Value::from),
         }))

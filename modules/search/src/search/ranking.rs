@@ -138,7 +138,7 @@ impl Order {
 }
 
 /// Payloads of different lengths have none.
-fn resemblance(one: &[u8], other: &[u8]) -> f64 {
+pub(super) fn resemblance(one: &[u8], other: &[u8]) -> f64 {
     if one.len() != other.len() || one.is_empty() {
         return 0.0;
     }

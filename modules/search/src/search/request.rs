@@ -106,7 +106,13 @@ impl Search {
                 self.count = words.integer()?;
             }
             "SORTBY" => self.sort_by = Some(SortBy::parse(words)?),
-            "RETURN" => self.content = Content::Properties(words.counted()?.all(Words::renaming)?),
+            "RETURN" => {
+                let properties = words.counted()?.all(Words::renaming)?;
+                match &mut self.content {
+                    Content::Properties(earlier) => earlier.extend(properties),
+                    content => *content = Content::Properties(properties),
+                }
+            }
             "WITHSCORES" => self.with_scores = true,
             "WITHPAYLOADS" => self.with_payloads = true,
             "WITHSORTKEYS" => self.with_sort_keys = true,

@@ -40,6 +40,24 @@ struct Parser<'q> {
     is_in_fields: bool,
 }
 
+/// A word of the query, or the value of a parameter.
+struct Operand {
+    /// At least one.
+    words: Vec<String>,
+    /// A value such as `a@b.org` also stands for the word of a document that escapes its punctuation.
+    unsplit: Option<String>,
+}
+
+fn term_of(word: String, is_open_before: bool, is_open_behind: bool) -> Node {
+    Node::Term(match (is_open_before, is_open_behind) {
+        (false, false) if word.is_empty() => Term::Phrase(word),
+        (false, false) => Term::Word(word),
+        (false, true) => Term::Pattern(Pattern::Prefix(word)),
+        (true, false) => Term::Pattern(Pattern::Suffix(word)),
+        (true, true) => Term::Pattern(Pattern::Infix(word)),
+    })
+}
+
 fn joined(mut nodes: Vec<Node>, join: fn(Vec<Node>) -> Node) -> Node {
     if nodes.len() == 1 { nodes.remove(0) } else { join(nodes) }
 }
@@ -132,49 +150,74 @@ impl Parser<'_> {
 
     fn terms(&mut self) -> Result<Node> {
         let first = self.term()?;
-        let takes_more = self.input.dialect == 1 && matches!(first, Term::Word(_));
-        let mut nodes = vec![Node::Term(first)];
+        let takes_more = self.input.dialect == 1 && matches!(first, Node::Term(Term::Word(_)));
+        let mut nodes = vec![first];
         while takes_more && self.input.next_token().is_some_and(is_word_byte) {
             self.count_operand()?;
-            nodes.push(Node::Term(self.term()?));
+            nodes.push(self.term()?);
         }
         Ok(joined(nodes, Node::And))
     }
 
-    fn term(&mut self) -> Result<Term> {
+    fn term(&mut self) -> Result<Node> {
         if let Some(pattern) = self.input.wildcard()? {
-            return Ok(Term::Pattern(Pattern::Wildcard(pattern)));
+            return Ok(Node::Term(Term::Pattern(Pattern::Wildcard(pattern))));
         }
         match self.input.peek() {
-            Some(b'"' | b'\'') => Ok(Term::Phrase(lossy(self.input.quoted()?))),
+            Some(b'"' | b'\'') => Ok(Node::Term(Term::Phrase(lossy(self.input.quoted()?)))),
             Some(b'%') => self.fuzzy(),
-            _ => {
-                let is_open_before = self.input.take_adjacent("*");
-                let word = self.word()?;
-                let is_open_behind = self.input.take_adjacent("*");
-                Ok(match (is_open_before, is_open_behind) {
-                    (false, false) if word.is_empty() => Term::Phrase(word),
-                    (false, false) => Term::Word(word),
-                    (false, true) => Term::Pattern(Pattern::Prefix(word)),
-                    (true, false) => Term::Pattern(Pattern::Suffix(word)),
-                    (true, true) => Term::Pattern(Pattern::Infix(word)),
-                })
-            }
+            _ => self.plain_term(),
         }
     }
 
-    fn word(&mut self) -> Result<String> {
-        self.input.parameter()?.map_or_else(|| self.input.word(), |value| Ok(lossy(value)))
+    /// Words, of which the first may follow a `*`, and the last may have one behind it.
+    fn plain_term(&mut self) -> Result<Node> {
+        let is_open_before = self.input.take_adjacent("*");
+        let Operand { words, unsplit } = self.words()?;
+        let is_open_behind = self.input.take_adjacent("*");
+        let last = words.len() - 1;
+        let term =
+            |(at, word)| term_of(word, is_open_before && at == 0, is_open_behind && at == last);
+        let all = joined(words.into_iter().enumerate().map(term).collect(), Node::And);
+        Ok(match unsplit {
+            Some(word) => Node::Or(vec![all, term_of(word, is_open_before, is_open_behind)]),
+            None => all,
+        })
     }
 
-    fn fuzzy(&mut self) -> Result<Term> {
+    /// Reads a word, or a parameter. In its value, an operator only separates words.
+    fn words(&mut self) -> Result<Operand> {
+        let Some(value) = self.input.parameter()? else {
+            return Ok(Operand { words: vec![self.input.word()?], unsplit: None });
+        };
+        let mut inner = Scanner::new(value, &[], self.input.dialect);
+        let mut words = Vec::new();
+        inner.skip(|byte| !is_word_byte(byte));
+        while inner.peek().is_some() {
+            if !words.is_empty() {
+                self.count_operand()?;
+            }
+            words.push(inner.word()?);
+            inner.skip(|byte| !is_word_byte(byte));
+        }
+        if words.is_empty() {
+            return Ok(Operand { words: vec![lossy(value)], unsplit: None });
+        }
+        let is_plain = !value.iter().any(|byte| *byte == b'\\' || byte.is_ascii_whitespace());
+        let has_punctuation = !value.iter().all(|byte| is_word_byte(*byte));
+        Ok(Operand { words, unsplit: (is_plain && has_punctuation).then(|| lossy(value)) })
+    }
+
+    fn fuzzy(&mut self) -> Result<Node> {
         let mut distance = 0;
         while distance < FUZZY_DISTANCE_MAX && self.input.take("%") {
             distance += 1;
         }
-        let word = self.word()?;
+        let Operand { words, unsplit } = self.words()?;
         (0..distance).try_for_each(|_| self.input.expect("%"))?;
-        Ok(Term::Fuzzy(word, distance))
+        let term = |word| Node::Term(Term::Fuzzy(word, distance));
+        let all = joined(words.into_iter().map(term).collect(), Node::And);
+        Ok(joined([all].into_iter().chain(unsplit.map(term)).collect(), Node::Or))
     }
 
     fn with_fields(&mut self) -> Result<Node> {

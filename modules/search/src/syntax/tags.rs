@@ -30,7 +30,7 @@ fn tag(input: &mut Scanner<'_>) -> Result<Tag> {
     let text = match input.peek() {
         Some(b'"' | b'\'') => unescape(input.quoted()?),
         _ => match input.parameter()? {
-            Some(value) => value.to_vec(),
+            Some(value) => of_parameter(value, input),
             None => unquoted(input)?,
         },
     };
@@ -41,6 +41,21 @@ fn tag(input: &mut Scanner<'_>) -> Result<Tag> {
         (true, false) => Tag::Pattern(Pattern::Suffix(lossy(text))),
         (true, true) => Tag::Pattern(Pattern::Infix(lossy(text))),
     })
+}
+
+/// A value needs no escapes, but may have them. A backslash before a letter or a digit stays.
+fn of_parameter(value: &[u8], input: &Scanner<'_>) -> Vec<u8> {
+    let mut bytes = value.trim_ascii_start().iter().copied().peekable();
+    let mut text = Vec::with_capacity(value.len());
+    while let Some(byte) = bytes.next() {
+        let is_escaped =
+            |next: &u8| byte == b'\\' && (next.is_ascii_punctuation() || *next == b' ');
+        text.push(bytes.next_if(is_escaped).unwrap_or(byte));
+    }
+    if input.peek() != Some(b'*') {
+        text.truncate(text.trim_ascii_end().len());
+    }
+    text
 }
 
 fn unquoted(input: &mut Scanner<'_>) -> Result<Vec<u8>> {

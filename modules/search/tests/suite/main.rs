@@ -10,6 +10,7 @@ mod files;
 mod hybrid;
 mod import;
 mod journal;
+mod languages;
 mod queries;
 mod random;
 mod texts;

@@ -3,8 +3,8 @@
 use ferrokit_module::store::KeySet;
 use ferrokit_search::Reduction::{self, *};
 use ferrokit_search::{
-    self as search, Aggregation, Definition, Field, Metric, Query, Reducer, Row, Search, SortBy,
-    Source, Step, Value, VectorOptions,
+    self as search, Aggregation, Collection, Definition, Field, Metric, Query, Reducer, Row,
+    Search, SortBy, Source, Step, Value, VectorOptions,
 };
 
 use crate::case::{Case, INDEX, blob};
@@ -68,12 +68,14 @@ fn apply(expression: &str, name: &str) -> Step {
 
 #[test]
 fn reducers_give_their_results_also_from_parts() {
-    let cases: [(Reduction, &str, &str); 11] = [
+    let cases: [(Reduction, &str, &str); 13] = [
         (Count, "", "green 2; red 3; yellow 2"),
         (CountDistinct, "colors", "green 2; red 2; yellow 1"),
         (Sum, "sugar", "green 7; red 15; yellow 7"),
         (Min, "sugar", "green 3; red 2; yellow 1"),
         (Max, "sugar", "green 4; red 9; yellow 6"),
+        (Min, "name", "green apple; red apple; yellow banana"),
+        (Max, "name", "green lime; red tomato; yellow lemon"),
         (Average, "sugar", "green 3.5; red 5; yellow 3.5"),
         (
             StandardDeviation,
@@ -96,6 +98,79 @@ fn reducers_give_their_results_also_from_parts() {
         let steps = [apply("split(@colors)", "color"), apply("1", "one"), group, sort];
         assert_eq!(rows_of(&Aggregation::new("*", steps)), expected);
     }
+}
+
+#[test]
+fn collect_sorts_pages_and_drops_repetitions_also_from_parts() {
+    let collected = |property: &str, is_distinct, (offset, count)| {
+        let mut collection = Collection::default();
+        collection.properties = Some(vec![property.to_owned()]);
+        collection.is_distinct = is_distinct;
+        collection.sort_by = vec![SortBy::descending("sugar")];
+        collection.offset = offset;
+        collection.count = count;
+        let group = Step::Group(Vec::new(), vec![Reducer::new(Collect(collection), "", "all")]);
+        rows_of(&Aggregation::new("*", [apply("case(@sugar > 4, @name, null)", "sweet"), group]))
+    };
+    assert_eq!(collected("name", false, (1, 2)), "name+banana+name+apple");
+    assert_eq!(collected("colors", false, (3, 2)), "colors+green+colors+red");
+    assert_eq!(collected("colors", true, (3, 2)), "colors+green");
+    assert_eq!(collected("colors", true, (0, 2)), "colors+red+colors+yellow");
+    assert_eq!(collected("sweet", false, (1, 2)), "sweet+banana+");
+    assert_eq!(collected("name", false, (0, 0)), "");
+}
+
+#[test]
+fn a_value_means_the_same_inline_and_as_a_parameter() {
+    let case = Case::indexing([Field::text("text"), Field::tag("tag"), Field::numeric("number")]);
+    case.set("a", &[("text", "red running shoes"), ("tag", "dark-red"), ("number", "1.5")]);
+    case.set("b", &[("text", r"shoes 3.14 x\-ray"), ("tag", "navy blue"), ("number", "-2")]);
+    for (query, value, keys) in [
+        ("@text:($p)", "shoe RED", "a"),
+        ("($p)=>{$inorder: true}", "shoes red", ""),
+        ("-($p)", "red shoes", "b"),
+        ("$p*", "red run", "a"),
+        ("$p", "3.14", "b"),
+        ("$p", r"x\-ray", "b"),
+        ("%$p%", "shoos", "a b"),
+        ("@tag:{$p}", r"dark\-red", "a"),
+        ("@tag:{$p}", "dark-red", "a"),
+        ("@tag:{$p}", " Navy blue ", "b"),
+        ("@tag:{$p*}", r"navy\ ", "b"),
+        ("@number:[$p +inf]", "(-2", "a"),
+        ("@number==$p", "-2", "b"),
+    ] {
+        for query in
+            [Query::new(query.replace("$p", value)), Query::new(query).parameter("p", value)]
+        {
+            let search = Search::new(query.clone()).sorted(SortBy::ascending("tag"));
+            assert_eq!(case.keys(search), keys, "{query:?}");
+        }
+    }
+    // A value has no operators, and its punctuation needs no escapes.
+    assert_eq!(case.keys(Search::new(Query::new("$p").parameter("p", "x-ray"))), "b");
+    assert_eq!(case.keys(Search::new(Query::new("$p").parameter("p", "red | ray"))), "");
+    for (expression, value, result) in [
+        ("to_str(@sugar) < $p", "10", "1"),
+        ("case($p, 1, 2)", "0", "2"),
+        ("strlen($p)", "007", "3"),
+    ] {
+        let query = Query::new("lime").parameter("p", value);
+        let steps = [apply(expression, "x"), Step::Group(vec!["x".into()], Vec::new())];
+        assert_eq!(rows_of(&Aggregation::new(query, steps)), result, "{expression}");
+    }
+}
+
+#[test]
+fn any_field_may_be_a_text_field() {
+    let field = |number| Field::text(&format!("field{number}"));
+    let case = Case::indexing(Vec::from_iter((0..33).map(field)));
+    case.run(async |db| search::alter(db, INDEX, (33..200).map(field).collect()).await).unwrap();
+    case.set("a", &[("field199", "word")]);
+    assert_eq!(
+        [case.count("word"), case.count("@field199:word"), case.count("@field7:word")],
+        [1, 1, 0]
+    );
 }
 
 #[test]

@@ -18,6 +18,9 @@ fn check(member: &Member) {
     assert_eq!(fused(&member.ask(hybrid)), "3 [price 0 __score 1.5] [price 1 __score 1]");
     let groups = "FT.AGGREGATE index * GROUPBY 1 @color REDUCE SUM 1 @price AS sum SORTBY 1 @color";
     assert_eq!(ask(groups), "2 [color blue sum 100] [color red sum 90]");
+    let dearest = "FT.AGGREGATE index * GROUPBY 0 \
+                   REDUCE COLLECT 10 FIELDS 1 @price SORTBY 2 @price DESC LIMIT 1 2 AS top";
+    assert_eq!(ask(dearest), "1 [top [[price 18] [price 17]]]");
     let profile = profile_of(&member.ask("FT.PROFILE index SEARCH QUERY @color:{red}"));
     assert_eq!(profile, "Type TAG Field color Counter 10");
     assert_eq!(ask("FT.TAGVALS index color"), "blue red");
