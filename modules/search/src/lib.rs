@@ -11,6 +11,7 @@
 //! | `commands`, `jobs` | the handlers, and the work in the background |
 //! | `hybrid` | fuses a text query and a vector query |
 //! | `search`, `aggregate` | what is made of the matches |
+//! | `suggestions` | dictionaries for auto-completion, which need no index |
 //! | `query` | finds the matches |
 //! | `catalog` | the indexes of a store |
 //! | `embedding` | the embedders, and the texts of queries |
@@ -43,6 +44,8 @@ mod refusals;
 mod schema;
 mod search;
 mod settings;
+mod spelling;
+pub mod suggestions;
 mod syntax;
 mod value;
 mod words;
@@ -73,6 +76,7 @@ pub use self::value::{Row, Value};
 /// The module. Clients know it by this name, and choose features by this version.
 pub fn module() -> Module {
     let mut module = Module::new("search", 80800);
+    module.value_type(suggestions::Dictionary);
     commands::declare(&mut module);
     let settings = Arc::new(Settings::default());
     let configured = Arc::clone(&settings);

@@ -54,6 +54,8 @@ ferrokit_module::refusals! {
     LimitExceeded {
         too_many_texts(max) = "ERR a query may have {max} texts in place of vectors";
         TOO_LARGE = "ERR the query needs more than half of search-max-memory";
+        long_suggestion(max) = "ERR a suggestion may have {max} bytes";
+        too_many_checked_words(max) = "ERR a spell check may have {max} words";
         too_many_fields(max) = "Schema is limited to {max} fields";
         too_many_step_properties(max) = "ERR a step may name {max} properties";
         too_many_steps(max) = "ERR an aggregation may have {max} steps";
@@ -125,7 +127,9 @@ ferrokit_module::refusals! {
         INVALID_SCORE = "Invalid score: it lies between 0 and 1";
         INVALID_COMPRESSION = "SQ8 compression is supported only for FLOAT32 and FLOAT16";
         invalid_vector_options(why) = "Bad arguments for vector similarity: {why}";
+        INVALID_WEIGHT = "ERR invalid score";
         NO_COLLECTED_FIELDS = "Bad arguments for COLLECT: FIELDS must name a property, or `*`";
+        no_such_dictionary(name) = "Dict does not exist: {name}";
         out_of_range(option) = "Bad arguments for {option}: out of range";
         INVALID_QUANTILE = "Percentage must be between 0.0 and 1.0";
         OFFSET_WITHOUT_COUNT = "The `offset` of the LIMIT must be 0 when `num` is 0";

@@ -143,6 +143,9 @@ fn a_user_needs_the_category_and_all_keys_of_an_index() {
         "FT.SEARCH wide *",
         "FT.AGGREGATE wide *",
         "FT.HYBRID wide SEARCH * VSIM @v a",
+        "FT.SPELLCHECK wide word",
+        "FT.SUGGET secret a",
+        "FT.SUGADD item:words a 1",
         "FT.INFO wide",
         "FT.TAGVALS wide color",
         &format!("FT.CURSOR READ index {cursor}"),
@@ -293,6 +296,67 @@ fn collect_takes_its_options_in_any_order_and_answers_with_maps() {
     let words: Vec<_> = ["EVAL", script, "0"].into_iter().chain(words.split(' ')).collect();
     client.send(&request(&words));
     assert_eq!(flat(&client.read_value()), "red");
+}
+
+#[test]
+fn suggestions_have_weights_and_payloads() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    for (words, reply) in [
+        ("FT.SUGADD words Hello 1 PAYLOAD first INCR", "1"),
+        ("FT.SUGADD words Hello 3 INCR", "1"),
+        ("FT.SUGADD words help 3", "2"),
+        ("FT.SUGGET words HE WITHPAYLOADS", "Hello first help null"),
+        ("FT.SUGGET words he WITHPAYLOADS MAX 1 WITHSCORES", "Hello 2 first"),
+        ("FT.SUGGET words jelp", ""),
+        ("FT.SUGGET words jelp WITHSCORES FUZZY", "help 0.375"),
+        ("FT.SUGADD words help nan", "ERR invalid score"),
+        ("FT.SUGGET words he MAX -1", "Bad arguments for MAX: not an integer, or out of range"),
+        ("TYPE words", "trietype0"),
+        ("FT.SUGDEL words hello", "0"),
+        ("FT.SUGDEL words Hello", "1"),
+        ("FT.SUGLEN words", "1"),
+        ("FT.SUGDEL words help", "1"),
+        ("EXISTS words", "0"),
+    ] {
+        assert_eq!(flat(&client.ask(words)), reply, "{words}");
+    }
+}
+
+#[test]
+fn a_spell_check_suggests_words_of_the_index_and_of_dictionaries() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    client.check(&format!("{CREATE} note TEXT"), OK);
+    for words in [
+        "HSET item:1 name shoe note shoe",
+        "HSET item:2 name shop",
+        "HSET item:3 name Shop note show",
+        "HSET item:4 name sandal",
+        "FT.DICTADD more Shot shoe boot",
+        "FT.DICTADD less shop sandle",
+    ] {
+        client.ask(words);
+    }
+    for (words, reply) in [
+        ("shoe|the|xy|SHOX", "[TERM shox [[0.5 shop] [0.25 shoe] [0.25 show]]]"),
+        ("@note:shop", "[TERM shop [[0.25 shoe] [0.25 show]]]"),
+        ("sandle", "[TERM sandle []]"),
+        ("$w DISTANCE 2 PARAMS 2 w sandle DIALECT 2", "[TERM sandle [[0.25 sandal]]]"),
+        (
+            "sandle|shox TERMS EXCLUDE less TERMS INCLUDE more",
+            "[TERM shox [[0.25 shoe] [0.25 show] [0 shot]]]",
+        ),
+        ("shox TERMS INCLUDE none", "Dict does not exist: none"),
+        ("shox DISTANCE 5", "Bad arguments for DISTANCE: out of range"),
+    ] {
+        assert_eq!(flat(&client.ask(&format!("FT.SPELLCHECK index {words}"))), reply, "{words}");
+    }
+    client.check_in_multi("MULTI", OK);
+    for words in ["HSET item:4 name scandal", "FT.SPELLCHECK index sandal"] {
+        client.check_in_multi(words, "+QUEUED\r\n");
+    }
+    assert_eq!(flat(&client.ask("EXEC")), "0 [[TERM sandal [[0.25 scandal]]]]");
 }
 
 /// The total and the rows of a hybrid query, or its error.

@@ -10,24 +10,15 @@ mod report;
 mod results;
 mod shape;
 mod shards;
+mod spelling;
+mod suggestions;
 mod texts;
 
 use ferrokit_module::Arity::{self, AtLeast, Exactly};
 use ferrokit_module::{Access, Call, Categories, Declaration, Flags, Keys, Module, Outcome};
 
-use crate::refusals::unsupported;
-
 const PER_DEFINITION: &str = "O(N) where N is the size of all definitions";
 const PER_MATCH: &str = "O(N) where N is the number of documents that the conditions match";
-
-/// Commands of the real module that are left out.
-const LEFT_OUT: [(&str, &str); 5] = [
-    ("ft.spellcheck", "spell checking"),
-    ("ft.sugadd", "auto-completion"),
-    ("ft.sugdel", "auto-completion"),
-    ("ft.sugget", "auto-completion"),
-    ("ft.suglen", "auto-completion"),
-];
 
 fn local<'m>(
     module: &'m mut Module,
@@ -66,15 +57,10 @@ pub(crate) fn declare(module: &mut Module) {
     declare_indexes(module);
     declare_aliases(module);
     declare_words(module);
+    declare_suggestions(module);
     declare_queries(module);
     declare_documents(module);
     declare_subcommands(module);
-    for (name, what) in LEFT_OUT {
-        local(module, name, AtLeast(1), async move |_| Err(unsupported(what)))
-            .summary("Is not supported.")
-            .arguments("[argument:string...]")
-            .complexity("O(1)");
-    }
 }
 
 fn declare_indexes(module: &mut Module) {
@@ -155,6 +141,44 @@ fn declare_words(module: &mut Module) {
     read(module, "ft.dictdump", Exactly(2), definitions::dictionary)
         .summary("Returns the words of a dictionary.")
         .arguments("dictionary:string");
+    read(module, "ft.spellcheck", AtLeast(3), spelling::check)
+        .summary("Suggests corrections for the words of a query that no document has.")
+        .arguments(
+            "index:string query:string [distance:integer=DISTANCE] \
+             [terms=TERMS{use(include=INCLUDE|exclude=EXCLUDE) dictionary:string}..+] [dialect:integer=DIALECT]",
+        )
+        .complexity("O(N) for each word, where N is the number of similar words and of those in the dictionaries");
+}
+
+fn declare_suggestions(module: &mut Module) {
+    const PER_SUGGESTION: &str = "O(log N) where N is the number of suggestions";
+    local(module, "ft.sugadd", AtLeast(4), suggestions::add)
+        .flags(Flags::WRITE | Flags::DENYOOM)
+        .keys(Keys::at(1, Access::CHANGED))
+        .summary("Adds a suggestion to a dictionary for auto-completion, or changes its weight.")
+        .arguments("key:key text:string weight:double [increment=INCR] [payload:string=PAYLOAD]")
+        .complexity(PER_SUGGESTION);
+    local(module, "ft.sugget", AtLeast(3), suggestions::get)
+        .flags(Flags::READONLY)
+        .keys(Keys::at(1, Access::READ))
+        .summary("Returns the best suggestions that begin with a prefix.")
+        .arguments(
+            "key:key prefix:string [fuzzy=FUZZY] [withscores=WITHSCORES] [withpayloads=WITHPAYLOADS] \
+             [count:integer=MAX]",
+        )
+        .complexity("O(N) where N is the number of suggestions with the prefix, or MAX for a prefix of one or two characters");
+    local(module, "ft.sugdel", Exactly(3), suggestions::delete)
+        .flags(Flags::WRITE)
+        .keys(Keys::at(1, Access::RW | Access::DELETE))
+        .summary("Removes a suggestion.")
+        .arguments("key:key text:string")
+        .complexity(PER_SUGGESTION);
+    local(module, "ft.suglen", Exactly(2), suggestions::len)
+        .flags(Flags::READONLY)
+        .keys(Keys::at(1, Access::READ))
+        .summary("Returns the number of suggestions in a dictionary.")
+        .arguments("key:key")
+        .complexity("O(1)");
 }
 
 fn declare_queries(module: &mut Module) {

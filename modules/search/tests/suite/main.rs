@@ -13,4 +13,5 @@ mod journal;
 mod languages;
 mod queries;
 mod random;
+mod suggestions;
 mod texts;

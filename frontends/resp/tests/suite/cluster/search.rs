@@ -21,6 +21,7 @@ fn check(member: &Member) {
     let dearest = "FT.AGGREGATE index * GROUPBY 0 \
                    REDUCE COLLECT 10 FIELDS 1 @price SORTBY 2 @price DESC LIMIT 1 2 AS top";
     assert_eq!(ask(dearest), "1 [top [[price 18] [price 17]]]");
+    assert_eq!(ask("FT.SPELLCHECK index shoe|shoo"), "[TERM shoo [[1 shoe]]]");
     let profile = profile_of(&member.ask("FT.PROFILE index SEARCH QUERY @color:{red}"));
     assert_eq!(profile, "Type TAG Field color Counter 10");
     assert_eq!(ask("FT.TAGVALS index color"), "blue red");
