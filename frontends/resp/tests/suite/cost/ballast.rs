@@ -23,7 +23,7 @@ pub(super) const ORIGINALS: usize = 15;
 pub(super) const KEYS: &[&str] = &[
     "string", "blank", "number", "sketch", "list", "job", "hash", "set", "set2", "zset", "zset2",
     "words", "later", "geo", "stream", "event", "session", "document", "series", "peaks", "gauge",
-    "vectors",
+    "vectors", "titles",
 ];
 /// The keys that are absent at the start of each row.
 pub(super) const ABSENT_KEYS: &[&str] = &["new", "queue", "ranking"];
@@ -122,6 +122,7 @@ impl Ballast {
         let unscored = large(|_, name| format!(" 0 {name}"));
         let places = large(|number, name| format!(" -100 {} {name}", number as f64 / 100.0));
         let entries = large(|number, name| format!("XADD stream 5-{number} f {name}\n"));
+        let titles = large(|_, name| format!("FT.SUGADD titles {name} 1\n"));
         let consumers = self.repeat(Self::Consumers, |_, name| {
             format!("XGROUP CREATECONSUMER stream workers {name}\n")
         });
@@ -142,6 +143,7 @@ impl Ballast {
              ZADD words 0 a 0 b 0 c 0 {long}{unscored} 0 y 0 z
              ZADD later 9999 {long}
              GEOADD geo 13.3 38.1 a 15.0 37.5 b 100 -40 {long}{places}
+             {titles}FT.SUGADD titles nut 9
              XADD event 1-1 f {long}
              XADD stream 1-1 f a
              XADD stream 2-1 f b
