@@ -163,6 +163,7 @@ impl Highlighter {
         };
         by_key(Kind::Word, word)
             .or_else(|| by_key(Kind::Stem, &self.language.stem(word)))
+            .or_else(|| by_key(Kind::Sound, &self.schema.sound_in(field, word)?))
             .or_else(|| self.patterns.iter().find(|(_, term)| fits(term)).map(|&(index, _)| index))
     }
 }

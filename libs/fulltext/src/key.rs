@@ -15,6 +15,8 @@ const TAIL: usize = 1 + size_of::<FieldId>();
 pub(crate) enum Kind {
     /// An empty value. It has no word.
     Empty = b'e',
+    /// How a word of a phonetic field sounds.
+    Sound = b'p',
     /// The stem of a word that differs from its stem.
     Stem = b's',
     Word = b'w',

@@ -88,6 +88,7 @@ ferrokit_module::refusals! {
         invalid_attribute_value(value, name) = "Syntax error: invalid value ({value}) for `{name}`";
         not_a_vector_field(name) = "Expected a VECTOR field near {name}";
         MISPLACED_VECTOR = "Vector expressions are not allowed in SEARCH or FILTER of FT.HYBRID";
+        NOT_PHONETIC = "field does not support phonetics";
         NOT_A_TAG_FIELD = "Not a tag field";
         property_exists(name) = "Property `{name}` already exists in schema";
         invalid_vector(why) = "Error parsing vector similarity query: {why}";

@@ -5,6 +5,7 @@ mod chinese;
 mod document;
 mod language;
 mod schema;
+mod sound;
 mod stop_words;
 mod tokens;
 

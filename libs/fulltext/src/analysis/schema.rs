@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::document::{Document, Occurrences};
+use super::sound::sound_of;
 use super::{Language, StopWords, Tokens};
 use crate::key::{FieldId, Kind};
 
@@ -30,13 +31,36 @@ impl Default for Field {
 #[derive(Clone, Debug)]
 pub struct Schema {
     fields: Arc<[Field]>,
+    /// In order.
+    phonetic_fields: Arc<[FieldId]>,
     stop_words: Arc<StopWords>,
 }
 
 impl Schema {
     /// A schema in which the [`FieldId`] of a field is its position in `fields`.
     pub fn new(fields: Vec<Field>, stop_words: StopWords) -> Self {
-        Self { fields: fields.into(), stop_words: Arc::new(stop_words) }
+        Self {
+            fields: fields.into(),
+            phonetic_fields: Arc::default(),
+            stop_words: Arc::new(stop_words),
+        }
+    }
+
+    /// This schema, but in these fields a word is also found by the words that sound like it.
+    #[must_use]
+    pub fn with_phonetic(self, mut fields: Vec<FieldId>) -> Self {
+        fields.sort_unstable();
+        Self { phonetic_fields: fields.into(), ..self }
+    }
+
+    /// Whether the words of a field are found by their sound.
+    pub fn is_phonetic(&self, field: FieldId) -> bool {
+        self.phonetic_fields.binary_search(&field).is_ok()
+    }
+
+    /// How a word sounds, if that counts in a field.
+    pub(crate) fn sound_in(&self, field: FieldId, word: &str) -> Option<String> {
+        self.is_phonetic(field).then(|| sound_of(word))?
     }
 
     /// The fields, by their ids.
@@ -95,6 +119,9 @@ impl Schema {
                 if !self.stop_words.contains_folded(part) {
                     occurrences.add(Kind::Word, part, field);
                 }
+            }
+            if let Some(sound) = self.sound_in(field, word) {
+                occurrences.add(Kind::Sound, &sound, field);
             }
             if stemmed {
                 let stem = language.stem(word);

@@ -23,7 +23,7 @@ pub const MAX_DEPTH: usize = 128;
 /// out of the clause around it.
 #[derive(Clone, Debug)]
 pub enum Query {
-    /// The word, or another with its stem.
+    /// The word, or another with its stem. In a phonetic field, also one with its sound.
     Word(String),
     /// Exactly these words in a row, apart from stop words, in one value.
     Phrase(Vec<String>),
@@ -37,7 +37,7 @@ pub enum Query {
     Wildcard(String),
     /// A word within this Levenshtein distance, of at most 3.
     Fuzzy(String, u8),
-    /// Any of these words. They are scored as one.
+    /// Any of these words, or another with one of their stems. They are scored as one.
     Synonyms(Vec<String>),
     /// An empty value.
     Empty,
@@ -107,7 +107,7 @@ impl Scorer {
 pub struct Options {
     /// The language of the query's words.
     pub language: Language,
-    /// Whether words match only themselves, and not by their stems.
+    /// Whether words match only themselves, and not by their stems or sounds.
     pub verbatim: bool,
     /// Whether stop words stay in the query. No document has them.
     pub keep_stop_words: bool,

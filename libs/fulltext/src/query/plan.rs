@@ -82,6 +82,14 @@ struct Scope {
     negated: bool,
 }
 
+/// What another word must share with one of the query. Each allows what those before it allow.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Likeness {
+    Exact,
+    Stem,
+    Sound,
+}
+
 struct Planner<'a> {
     schema: &'a Schema,
     options: &'a Options,
@@ -95,8 +103,10 @@ impl Planner<'_> {
         }
         let depth = depth + 1;
         Ok(match query {
-            Query::Word(word) => self.synonyms(std::slice::from_ref(word), scope)?,
-            Query::Synonyms(words) => self.synonyms(words, scope)?,
+            Query::Word(word) => {
+                self.synonyms(std::slice::from_ref(word), Likeness::Sound, scope)?
+            }
+            Query::Synonyms(words) => self.synonyms(words, Likeness::Stem, scope)?,
             Query::Phrase(words) => {
                 let words = words.iter().flat_map(|word| self.split(word)).collect();
                 self.phrase(words, scope)?
@@ -153,7 +163,12 @@ impl Planner<'_> {
         words
     }
 
-    fn synonyms(&mut self, synonyms: &[String], scope: &Scope) -> Result<Option<Node>> {
+    fn synonyms(
+        &mut self,
+        synonyms: &[String],
+        likeness: Likeness,
+        scope: &Scope,
+    ) -> Result<Option<Node>> {
         let mut single_words = Vec::new();
         let mut alternatives = Vec::new();
         for synonym in synonyms {
@@ -165,13 +180,14 @@ impl Planner<'_> {
             }
         }
         if !single_words.is_empty() {
-            alternatives.push(self.words(&single_words, !self.options.verbatim, scope)?);
+            let likeness = if self.options.verbatim { Likeness::Exact } else { likeness };
+            alternatives.push(self.words(&single_words, likeness, scope)?);
         }
         Ok(any_of(alternatives))
     }
 
     fn phrase(&mut self, words: Vec<String>, scope: &Scope) -> Result<Option<Node>> {
-        let nodes = words.into_iter().map(|word| self.words(&[word], false, scope));
+        let nodes = words.into_iter().map(|word| self.words(&[word], Likeness::Exact, scope));
         Ok(all_of(nodes.collect::<Result<_>>()?, Some(Proximity::PHRASE)))
     }
 
@@ -201,12 +217,17 @@ impl Planner<'_> {
         Ok(all_of(nodes, Some(Proximity::PHRASE)))
     }
 
-    fn words(&mut self, words: &[String], by_stem: bool, scope: &Scope) -> Result<Node> {
+    fn words(&mut self, words: &[String], likeness: Likeness, scope: &Scope) -> Result<Node> {
         let mut keys = Vec::new();
         for word in words {
-            let stem = by_stem.then(|| self.options.language.stem(word));
+            let stem = (likeness != Likeness::Exact).then(|| self.options.language.stem(word));
             for &field in &*scope.fields {
                 keys.push(keyed(Kind::Word, word, field));
+                if likeness == Likeness::Sound
+                    && let Some(sound) = self.schema.sound_in(field, word)
+                {
+                    keys.push(keyed(Kind::Sound, &sound, field));
+                }
                 if let Some(stem) = &stem
                     && self.schema.fields()[usize::from(field)].stemmed
                 {

@@ -89,6 +89,33 @@ fn only_whole_chinese_words_are_marked() {
 }
 
 #[test]
+fn a_phonetic_field_finds_the_words_that_sound_alike() {
+    let pairs = [
+        ("Jon", "John"),
+        ("Catherine", "Kathryn"),
+        ("Philip", "Filip"),
+        ("knight", "nite"),
+        ("laugh", "laff"),
+        ("school", "skul"),
+        ("chemistry", "kemistry"),
+        ("Schmidt", "shmit"),
+        ("Xavier", "Savier"),
+        ("garçon", "garson"),
+        ("edge", "ej"),
+    ];
+    let mut index = Index::new(schema(2).with_phonetic(vec![0]), None);
+    for (id, (text, _)) in (0..).zip(pairs) {
+        index.insert(id, index.schema().analyze([(0, text)], Language::ENGLISH, 1.0));
+    }
+    index.insert(99, index.schema().analyze([(1, "Jon")], Language::ENGLISH, 1.0));
+    for (id, (_, query)) in (0..).zip(pairs) {
+        let expected = Vec::from_iter((query.len() > 2).then_some(id));
+        assert_eq!(found(&index, &word(query)), expected, "{query}");
+        assert!(found(&index, &phrase(query)).is_empty(), "{query}");
+    }
+}
+
+#[test]
 fn similar_words_come_with_the_number_of_their_documents() {
     let mut index = index_of(&["abcdef wxyzef", "abcdef abcdef", "vwxyzf", "abcdex"]);
     merge_all(&mut index);

@@ -101,6 +101,7 @@ fn attribute(field: &Field, source: Source, has_maps: bool) -> Shape {
         FieldKind::Text { weight, .. } => {
             // The digits that were given, and not those of the nearest `f32`.
             pairs.push(("WEIGHT", Shape::Double(weight.to_string().parse().unwrap_or_default())));
+            pairs.extend(field.phonetic.as_deref().map(|matcher| ("PHONETIC", matcher.into())));
         }
         FieldKind::Tag { .. } => {
             pairs.push(("SEPARATOR", Shape::Text(Vec::from_iter(field.separator(source)))))

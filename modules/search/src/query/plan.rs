@@ -73,7 +73,8 @@ impl Plan {
         let mut planner =
             Planner { record, query, options, limits, leaves: Vec::new(), tags: 0, words: 0 };
         let fields = query.in_fields.as_deref().map(|names| planner.text_fields(names, true));
-        let tuning = Tuning { weight: None, slop: query.slop, in_order: Some(query.is_in_order) };
+        let tuning =
+            Tuning { slop: query.slop, in_order: Some(query.is_in_order), ..Tuning::default() };
         let scope = Scope { fields: fields.transpose()?, tuning };
         let mut root = planner.clause(&tree.filter, &scope)?.unwrap_or(NOTHING);
         if let Some(keys) = &query.in_keys {
@@ -126,6 +127,12 @@ struct Scope {
     tuning: Tuning,
 }
 
+impl Scope {
+    fn allows(&self, id: FieldId) -> bool {
+        self.fields.as_ref().is_none_or(|ids| ids.contains(&id))
+    }
+}
+
 struct Planner<'p> {
     record: &'p Record,
     query: &'p Query,
@@ -151,13 +158,14 @@ impl<'p> Planner<'p> {
             Node::Optional(node) => self.clause(node, scope)?.map(|it| Clause::Optional(it.into())),
             Node::InFields(names, node) => {
                 let mut fields = self.text_fields(names, self.query.dialect == 1)?;
-                fields.retain(|id| scope.fields.as_ref().is_none_or(|outer| outer.contains(id)));
+                fields.retain(|id| scope.allows(*id));
                 self.clause(node, &Scope { fields: Some(fields), tuning: scope.tuning })?
             }
             Node::Tuned(own, node) => {
                 let slop = own.slop.or(scope.tuning.slop);
-                let tuning =
-                    Tuning { slop, in_order: own.in_order.or(scope.tuning.in_order), ..*own };
+                let in_order = own.in_order.or(scope.tuning.in_order);
+                let phonetic = own.phonetic.or(scope.tuning.phonetic);
+                let tuning = Tuning { slop, in_order, phonetic, ..*own };
                 let clause = self.clause(node, &Scope { tuning, ..scope.clone() })?;
                 clause.map(|it| Clause::Weight(own.weight.unwrap_or(1.0), it.into()))
             }
@@ -234,11 +242,7 @@ impl<'p> Planner<'p> {
     fn term(&self, term: &Term, scope: &Scope) -> Result<Option<Clause>> {
         let schema = &self.record.schema;
         let query = match term {
-            Term::Word(word) => {
-                let synonyms = self.record.synonyms_of(word);
-                let synonyms = synonyms.filter(|_| !self.query.is_verbatim);
-                synonyms.map_or_else(|| TextQuery::Word(word.clone()), TextQuery::Synonyms)
-            }
+            Term::Word(word) => self.word(word, scope)?,
             Term::Phrase(text) if text.is_empty() => self.empty_text(scope)?,
             Term::Phrase(text) => TextQuery::Phrase(self.options.language.words(text)),
             Term::Fuzzy(word, distance) => TextQuery::Fuzzy(word.clone(), *distance),
@@ -258,6 +262,24 @@ impl<'p> Planner<'p> {
         }))
     }
 
+    fn word(&self, word: &str, scope: &Scope) -> Result<TextQuery> {
+        let schema = &self.record.schema;
+        let mut ids = schema.text_ids.iter().flatten().copied();
+        let has_sounds = ids.any(|id| schema.text.is_phonetic(id) && scope.allows(id));
+        if scope.tuning.phonetic == Some(true) && !has_sounds {
+            return Err(refusals::NOT_PHONETIC);
+        }
+        let by_sound = has_sounds && scope.tuning.phonetic != Some(false);
+        let own = TextQuery::Word(word.to_owned());
+        // Synonyms match by their stems, but not by their sounds.
+        Ok(match self.record.synonyms_of(word).filter(|_| !self.query.is_verbatim) {
+            Some(synonyms) if by_sound => TextQuery::Or(vec![own, TextQuery::Synonyms(synonyms)]),
+            Some(synonyms) => TextQuery::Synonyms(synonyms),
+            None if has_sounds && !by_sound => TextQuery::Synonyms(vec![word.to_owned()]),
+            None => own,
+        })
+    }
+
     /// Chinese has no spaces, so one word of the syntax may be several words that must all match.
     fn unspaced_words(&mut self, text: &str, scope: &Scope) -> Result<Option<Clause>> {
         if self.record.synonyms_of(text).is_some() {
@@ -275,9 +297,9 @@ impl<'p> Planner<'p> {
 
     fn empty_text(&self, scope: &Scope) -> Result<TextQuery> {
         let schema = &self.record.schema;
-        let is_in_scope = |id: FieldId| scope.fields.as_ref().is_none_or(|ids| ids.contains(&id));
         let mut fields = schema.fields().iter().zip(&schema.text_ids);
-        match fields.any(|(field, id)| field.indexes_empty && id.is_some_and(is_in_scope)) {
+        match fields.any(|(field, id)| field.indexes_empty && id.is_some_and(|id| scope.allows(id)))
+        {
             true => Ok(TextQuery::Empty),
             false => Err(refusals::EMPTY_NOT_INDEXED),
         }

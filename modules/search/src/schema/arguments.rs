@@ -113,7 +113,9 @@ fn parse_field_option(field: &mut Field, words: &mut Words<'_>) -> Result<bool> 
     match &mut field.kind {
         FieldKind::Text { weight, .. } if words.take("WEIGHT") => *weight = words.float()? as f32,
         FieldKind::Text { is_stemmed, .. } if words.take("NOSTEM") => *is_stemmed = false,
-        FieldKind::Text { .. } if words.take("PHONETIC") => return Err(unsupported("PHONETIC")),
+        FieldKind::Text { .. } if words.take("PHONETIC") => {
+            field.phonetic = Some(words.text()?.to_ascii_lowercase())
+        }
         FieldKind::Tag { separator, .. } if words.take("SEPARATOR") => match words.bytes()? {
             [byte] => *separator = Some(*byte),
             _ => return Err(words.bad("a separator is a single character")),
@@ -160,6 +162,7 @@ impl Arguments {
             }
             _ => {}
         }
+        self.option("PHONETIC", field.phonetic.as_ref());
         self.words(field.flags());
     }
 }

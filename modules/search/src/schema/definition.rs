@@ -87,6 +87,9 @@ pub struct Field {
     pub indexes_missing: bool,
     /// INDEXEMPTY: allows a search for the empty string.
     pub indexes_empty: bool,
+    /// PHONETIC: in a TEXT field, words also match by their sound. The matcher is `dm:en`, `dm:fr`,
+    /// `dm:pt` or `dm:es`, which all use the same rules.
+    pub phonetic: Option<String>,
     /// WITHSUFFIXTRIE. Suffixes can be searched without it.
     pub(crate) has_suffix_trie: bool,
 }
@@ -144,6 +147,7 @@ impl Field {
             is_indexed: true,
             indexes_missing: false,
             indexes_empty: false,
+            phonetic: None,
             has_suffix_trie: false,
         }
     }

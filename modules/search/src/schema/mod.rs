@@ -19,6 +19,7 @@ use crate::refusals::{self, refusal, shown};
 
 const FIELDS_MAX: usize = 1024;
 const PREFIXES_MAX: usize = 1024;
+const PHONETIC_MATCHERS: [&str; 4] = ["dm:en", "dm:fr", "dm:pt", "dm:es"];
 
 pub(crate) struct Schema {
     pub(crate) definition: Definition,
@@ -136,10 +137,12 @@ fn text_schema(
         }
         _ => None,
     };
-    let ids = definition.fields.iter().map(id_of).collect();
+    let ids: Vec<_> = definition.fields.iter().map(id_of).collect();
+    let phonetic = definition.fields.iter().zip(&ids).filter(|(field, _)| field.phonetic.is_some());
+    let phonetic = phonetic.filter_map(|(_, id)| *id).collect();
     let folded = |words: &Vec<String>| StopWords::new(words.iter().map(|word| language.fold(word)));
     let stop_words = definition.stop_words.as_ref().map_or_else(StopWords::default, folded);
-    (fulltext::Schema::new(fields, stop_words), ids)
+    (fulltext::Schema::new(fields, stop_words).with_phonetic(phonetic), ids)
 }
 
 fn check(definition: &Definition) -> Result<()> {
@@ -166,7 +169,10 @@ fn check(definition: &Definition) -> Result<()> {
 }
 
 fn check_field(field: &Field) -> Result<()> {
+    let is_text = matches!(field.kind, FieldKind::Text { .. });
+    let is_known = |matcher: &str| is_text && PHONETIC_MATCHERS.contains(&matcher);
     let fault = match &field.kind {
+        _ if !field.phonetic.as_deref().is_none_or(is_known) => "a wrong PHONETIC matcher",
         FieldKind::Text { weight, .. } if !weight.is_finite() || *weight < 0.0 => "a wrong WEIGHT",
         FieldKind::Vector(_) if field.is_sortable || !field.is_indexed => {
             "SORTABLE or NOINDEX, which do not apply to vectors"

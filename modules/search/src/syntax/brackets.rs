@@ -122,8 +122,7 @@ pub(super) fn tuned(input: &mut Scanner<'_>, mut node: Node) -> Result<Node> {
             ("weight", _) => tuning.weight = Some(not_negative(name, value)?),
             ("slop", _) => tuning.slop = parsed::<i32>(name, value)?.try_into().ok(),
             ("inorder", _) => tuning.in_order = Some(truth(name, value)?),
-            ("phonetic", _) if truth(name, value)? => return Err(unsupported("phonetic matching")),
-            ("phonetic", _) => {}
+            ("phonetic", _) => tuning.phonetic = Some(truth(name, value)?),
             (_, Node::Near(clause, _)) => clause.set(name, value)?,
             _ => return Err(refusals::invalid_attribute(shown(name))),
         }

@@ -75,6 +75,7 @@ pub(crate) struct Tuning {
     pub(crate) weight: Option<f64>,
     pub(crate) slop: Option<u32>,
     pub(crate) in_order: Option<bool>,
+    pub(crate) phonetic: Option<bool>,
 }
 
 /// `KNN`: the nearest vectors among the documents that pass the filter.

@@ -16,7 +16,7 @@ const DOCUMENTS: u16 = 40;
 
 /// No two documents have the same score for `word`, or the same distance from [`PROBE`].
 fn fields_of(number: u16) -> [(&'static str, Vec<u8>); 3] {
-    let word = if number % 3 == 0 { "other" } else { "word" };
+    let word = if number.is_multiple_of(3) { "other" } else { "word" };
     let text = format!("{word}{}", " filler".repeat(usize::from(number * 7 % DOCUMENTS)));
     let vector = blob(&[1.0, f32::from(number) / 8.0]);
     [("text", text.into()), ("number", number.to_string().into()), ("vector", vector)]

@@ -75,3 +75,17 @@ fn chinese_words_are_separated_in_documents_and_queries() {
         }
     }
 }
+
+#[test]
+fn a_query_can_turn_the_sounds_of_a_phonetic_field_off() {
+    let mut name = Field::text("name");
+    name.phonetic = Some("dm:en".to_owned());
+    let case = Case::indexing([name, Field::text("note"), Field::numeric("place")]);
+    case.set("0", &[("name", "Jon"), ("place", "0")]);
+    case.set("1", &[("name", "John"), ("place", "1")]);
+    case.set("2", &[("note", "Jon"), ("place", "2")]);
+    assert_eq!(case.keys(Search::new("john")), "1 0");
+    assert_eq!(found(&case, "@name:jon=>{$phonetic: true}"), "0 1");
+    assert_eq!(found(&case, "jon=>{$phonetic: false}"), "0 2");
+    assert!(case.search(Search::new("@note:(jon=>{$phonetic: true})")).is_err());
+}
