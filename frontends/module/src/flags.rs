@@ -82,6 +82,8 @@ bitflags! {
         const HASH = 1 << 6;
         /// Strings.
         const STRING = 1 << 7;
+        /// Sparse arrays.
+        const ARRAY = 1 << 31;
         /// Strings as bits.
         const BITMAP = 1 << 8;
         /// HyperLogLogs.
