@@ -100,6 +100,13 @@ impl<'a> Command<'a> {
         self.places.is_empty()
     }
 
+    /// The bytes up to the end of the last argument, with a line end. That is the length of a request
+    /// that was parsed by itself.
+    #[inline]
+    pub fn extent(&self) -> usize {
+        self.places.last().map_or(0, |last| last.start as usize + last.len as usize + 2)
+    }
+
     /// Argument `index`, if there is one.
     #[inline]
     pub fn get(&self, index: usize) -> Option<&'a [u8]> {

@@ -169,6 +169,15 @@ impl Reply {
         self.header(b':', number);
     }
 
+    /// A number that may need all 64 bits. Beyond 63, it is a big number, and in RESP2 a string.
+    pub fn unsigned(&mut self, number: u64) {
+        match (i64::try_from(number), self.protocol()) {
+            (Ok(number), _) => self.integer(number),
+            (Err(_), Protocol::Resp2) => self.bulk(number.to_string().as_bytes()),
+            (Err(_), Protocol::Resp3) => self.raw(format!("({number}\r\n").as_bytes()),
+        }
+    }
+
     /// A length or count.
     pub fn count(&mut self, count: usize) {
         self.integer(i64::try_from(count).unwrap_or(i64::MAX));

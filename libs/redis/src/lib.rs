@@ -6,7 +6,7 @@
 //!
 //! | subject | modules |
 //! |---|---|
-//! | the arguments and answers of commands | [`strings`], [`lists`], [`hashes`], [`sets`], [`sorted_sets`], [`geo`], [`streams`], [`keys`], [`sort`], [`refusal`] |
+//! | the arguments and answers of commands | [`strings`], [`lists`], [`hashes`], [`sets`], [`sorted_sets`], [`geo`], [`streams`], [`arrays`], [`keys`], [`sort`], [`refusal`] |
 //! | atomic changes | [`transaction`], [`optimistic`], [`watch`], [`compared`], [`rewrite`] |
 //! | learning of changes | [`events`], [`follow`], [`waiters`] |
 //! | what modules add | [`types`], [`commit`], [`records`] |
@@ -41,7 +41,7 @@ pub use algorithms::{bits, decimal, glob, hyperloglog, lcs};
 pub use collection::read_ahead;
 pub use commands::{keys, sort, watch};
 pub use concurrency::pace;
-pub use datatypes::{geo, hashes, lists, sets, sorted_sets, streams, strings};
+pub use datatypes::{arrays, geo, hashes, lists, sets, sorted_sets, streams, strings};
 pub use extensions::{commit, types};
 pub use layout::{keyspaces, paged_strings, records, value};
 pub use listeners::{events, follow, waiters};

@@ -33,6 +33,20 @@ impl Number {
         Some(parse_fixed(text).map_or(Self::Float(float), Self::Fixed))
     }
 
+    pub(crate) fn is_below(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Fixed(a), Self::Fixed(b)) => a < b,
+            _ => self.as_float() < other.as_float(),
+        }
+    }
+
+    pub(crate) fn negated(self) -> Self {
+        match self {
+            Self::Fixed(fixed) => Self::Fixed(-fixed),
+            Self::Float(float) => Self::Float(-float),
+        }
+    }
+
     fn as_float(self) -> f64 {
         match self {
             Self::Fixed(fixed) => fixed as f64 / ONE as f64,

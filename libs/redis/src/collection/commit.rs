@@ -21,8 +21,8 @@ use crate::listeners::events::Event;
 use crate::store::Store;
 use crate::write_path::{Overlay, Write};
 
-/// A list, a stream or a module's value that has shrunk into its head gives up its pages, if they are
-/// more than these. A queue that often outgrows its head by a little uses the same few again.
+/// A list, a stream, an array or a module's value that has shrunk into its head gives up its pages,
+/// if they are more than these. A queue that often outgrows its head by a little uses the same few again.
 const FREE_NODES_KEPT: u32 = 16;
 
 /// A changed value with its key.
@@ -125,7 +125,12 @@ impl Collection<'_> {
             store.note_access(self.hash);
             self.db.notify(Event::NEW, key);
         }
-        self.draft.events.drain(..).for_each(|event| self.db.notify(event, key));
+        if !is_removed {
+            self.db.notify_replaced(key, self.replaced_type, self.kind.into());
+        }
+        for (event, fields) in self.draft.events.drain(..) {
+            self.db.notify_about(event, key, fields);
+        }
         if is_removed {
             store.forget_accesses(self.hash);
             self.db.notify(Event::generic("del"), key);
@@ -162,8 +167,10 @@ impl Collection<'_> {
         }
         let header = &mut draft.header;
         // A table keeps its id, because the cursors of its listings depend on the seed.
-        if matches!(self.kind, Kind::Builtin(Type::List | Type::Stream) | Kind::Module(_))
-            && header.nodes > FREE_NODES_KEPT
+        if matches!(
+            self.kind,
+            Kind::Builtin(Type::List | Type::Stream) | Kind::Module(_) | Kind::Array
+        ) && header.nodes > FREE_NODES_KEPT
             && header.sections.iter().all(|it| it.shape == 0)
             && !self.has_new_id
         {

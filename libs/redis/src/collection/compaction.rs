@@ -73,7 +73,7 @@ impl Collection<'_> {
 fn table_section(kind: Kind) -> Option<usize> {
     match kind {
         Kind::Builtin(Type::SortedSet) => Some(scored::SCORES.0),
-        Kind::Builtin(_) => None,
+        Kind::Builtin(_) | Kind::Array => None,
         Kind::Module(_) => Some(TABLE.0),
     }
 }

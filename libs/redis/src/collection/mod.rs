@@ -1,5 +1,5 @@
-//! [`Collection`]: a list, hash, set, sorted set, stream or value of a module that one command has
-//! opened.
+//! [`Collection`]: a list, hash, set, sorted set, stream, array or value of a module that one
+//! command has opened.
 //!
 //! The value under the collection's key is its *head*. A head has a few *sections*, each a
 //! [`Table`], a [`Tree`] or a note. A section that outgrows the head moves its elements to *pages*,
@@ -35,6 +35,8 @@ mod tests;
 mod tree;
 mod write_ahead;
 
+use std::ops::Range;
+
 use async_lock::RwLockReadGuard;
 use ferrokit_engine::{Entry, UnixMillis};
 use ferrokit_protocol::refusal::{Refusal, Result};
@@ -55,8 +57,9 @@ use crate::db::Db;
 use crate::drafts::{Change, Draft, LentDraft, Place, Sharing, Size};
 use crate::layout::header::{CollectionId, Encoding, Header};
 use crate::layout::kind::Kind;
+use crate::layout::type_name::KeyType;
 use crate::layout::value::Type;
-use crate::listeners::events::Event;
+use crate::listeners::events::{Event, Subkeys};
 use crate::store::Store;
 
 /// A collection that is open for one command. An absent key is opened as an empty collection.
@@ -72,6 +75,8 @@ pub(crate) struct Collection<'c> {
     has_new_id: bool,
     /// The pages of the value that this collection replaces, or those that it has given up.
     replaced_id: Option<CollectionId>,
+    /// The type of that value, if the commit has to tell of its replacement.
+    pub(crate) replaced_type: Option<KeyType>,
     /// Whether the reclaimer has yet to learn of detached subtrees.
     has_detached_now: bool,
     /// Whether the id names a [copy](relocation) of the pages, which only this command knows.
@@ -116,6 +121,7 @@ impl<'c> Collection<'c> {
             draft: LentDraft::new(draft),
             has_new_id: false,
             replaced_id: None,
+            replaced_type: None,
             has_detached_now: false,
             is_relocated: false,
             measured_at_pages: relocation::MEASURED_AFTER_PAGES,
@@ -214,7 +220,7 @@ impl<'c> Collection<'c> {
         sections.iter().all(|it| it.count == 0)
             && match self.kind {
                 Kind::Builtin(Type::Stream) => sections.iter().all(|it| it.len == 0),
-                Kind::Builtin(_) => true,
+                Kind::Builtin(_) | Kind::Array => true,
                 Kind::Module(_) => sections[STATE].len == 0,
             }
     }
@@ -290,12 +296,22 @@ impl<'c> Collection<'c> {
     /// Replaces a note. If its length stays, only the changed bytes are logged.
     pub(crate) fn set_note(&mut self, section: usize, bytes: &[u8]) {
         let len = self.note(section).len();
-        self.draft.splice(Place::Section(section), 0..len, bytes);
+        self.splice_note(section, 0..len, bytes);
+    }
+
+    /// Replaces a part of a note.
+    pub(crate) fn splice_note(&mut self, section: usize, range: Range<usize>, bytes: &[u8]) {
+        self.draft.splice(Place::Section(section), range, bytes);
     }
 
     /// Sends an event after the commit. The key then counts as modified, even if no byte differs.
     pub(crate) fn notify(&mut self, event: Event) {
-        self.draft.add_event(event);
+        self.draft.add_event(event, Subkeys::new());
+    }
+
+    /// Like [`notify`](Self::notify), for an event that concerns some fields.
+    pub(crate) fn notify_about(&mut self, event: Event, fields: Subkeys) {
+        self.draft.add_event(event, fields);
     }
 
     pub(crate) fn random(&self) -> u64 {

@@ -85,11 +85,16 @@ impl Db<'_> {
     ///
     /// # Errors
     /// `WRONG_TYPE`; the engine's errors.
-    pub(crate) async fn read_header(&mut self, key: &[u8], kind: Type) -> Result<Header> {
+    pub(crate) async fn read_header(
+        &mut self,
+        key: &[u8],
+        kind: impl Into<Kind>,
+    ) -> Result<Header> {
+        let kind = kind.into();
         let mut read = Ok(Header::default());
         let mut visit = |head: Parts<'_>| {
             let start = head.span(Header::SPAN).unwrap_or_default();
-            let Some(mut rest) = start.strip_prefix(&[kind.mark()]) else {
+            let Some(mut rest) = kind.strip_from(start) else {
                 return read = Err(Refusal::WRONG_TYPE);
             };
             let header = Header::take(&mut rest);
@@ -158,6 +163,7 @@ impl Db<'_> {
         let mut look = |parts: Parts<'_>| collection.replaced_id = Header::pages_in(parts);
         let exists = collection.db.peek_entry_parts(key, &[Header::SPAN], &mut look).await;
         collection.exists = unless_damaged(exists)?.unwrap_or(true);
+        collection.replaced_type = collection.db.replaced_type(key).await?;
         collection.clear_head();
         Ok(collection)
     }

@@ -47,6 +47,11 @@ impl Copied {
     fn of(entry: Entry<'_>) -> Self {
         Self { value: entry.value.to_vec(), expire_at: entry.expire_at }
     }
+
+    /// The head of a long string counts as a string.
+    fn key_type(&self) -> KeyType {
+        Kind::split(&self.value).map_or(KeyType::STRING, |(kind, _)| kind.into())
+    }
 }
 
 impl Db<'_> {
@@ -232,6 +237,7 @@ impl Db<'_> {
                 locked = linked;
                 continue;
             }
+            let replaced = db.replaced_type(to).await?;
             db.put_as_new(to, &copied.value, copied.expire_at).await?;
             hand_pages_over(&mut db, &copied.value, to);
             let removed = db.remove_value(from).await;
@@ -242,6 +248,7 @@ impl Db<'_> {
             }
             db.happened(Event::generic("rename_from"), from);
             db.happened(Event::generic("rename_to"), to);
+            db.notify_replaced(to, replaced, copied.key_type());
             self.commit(scope).await?;
             return Ok(true);
         }
@@ -276,6 +283,8 @@ impl Db<'_> {
             _ => None,
         };
         let mut destination = db.at(to_keyspace);
+        let replaced = destination.replaced_type(to).await?;
+        let key_type = copied.key_type();
         let value = copy_pages(&mut destination, copied.value, to).await?;
         destination.put_as_new(to, &value, copied.expire_at).await?;
         if let Some(module_type) = module_type {
@@ -283,6 +292,7 @@ impl Db<'_> {
             destination.all_or_nothing(adjusted)?;
         }
         destination.happened(Event::generic("copy_to"), to);
+        destination.notify_replaced(to, replaced, key_type);
         self.commit(scope).await?;
         Ok(true)
     }

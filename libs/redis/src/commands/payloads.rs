@@ -12,6 +12,7 @@ use crate::dump::filling::add_elements;
 use crate::dump::{self, Contents, Dialect, Payload, contents_of};
 use crate::extensions::types::{self, AnyContents};
 use crate::layout::kind::Kind;
+use crate::layout::type_name::KeyType;
 use crate::layout::value::{Type, encode_string};
 use crate::listeners::events::Event;
 
@@ -42,7 +43,7 @@ impl Db<'_> {
     }
 
     /// Like [`dump`](Self::dump), for a reader of this dialect. The payloads differ only for a hash
-    /// with field expiries.
+    /// with field expiries, and for a stream with released entries or idempotent producers.
     ///
     /// # Errors
     /// Those of [`dump`](Self::dump).
@@ -61,7 +62,7 @@ impl Db<'_> {
     /// Like [`peek_any_contents`](Self::peek_any_contents), for the built-in types.
     ///
     /// # Errors
-    /// A type of a module, or one that this version does not know; the engine's errors.
+    /// An array, a type of a module, or one that this version does not know; the engine's errors.
     pub async fn peek_contents(&mut self, key: &[u8]) -> Result<Option<Contents>> {
         match self.peek_any_contents(key).await? {
             None => Ok(None),
@@ -94,6 +95,8 @@ impl Db<'_> {
         if has_passed(&options.expire_at) || has_no_live_field {
             return self.restore_expired(key, options).await;
         }
+        let replaced = self.replaced_type(key).await?;
+        let key_type = kind_of(&payload).map_or(KeyType::STRING, KeyType::from);
         let is_put = if let Payload::String(value) = &payload {
             let mut scratch = Vec::new();
             let stored = encode_string(value, &mut scratch);
@@ -101,6 +104,7 @@ impl Db<'_> {
         } else {
             self.restore_collection(key, payload, options).await?
         };
+        self.notify_replaced(key, replaced.filter(|_| is_put), key_type);
         if is_put && (options.idle_secs.is_some() || options.frequency.is_some()) {
             self.set_access(key, options.idle_secs.unwrap_or(0), options.frequency);
         }
@@ -113,13 +117,10 @@ impl Db<'_> {
         payload: Payload<'_>,
         options: &RestoreOptions,
     ) -> Result<bool> {
-        let kind = match &payload {
-            Payload::String(_) => return Err(Refusal::WRONG_TYPE),
-            Payload::Collection(kind, _) => Kind::Builtin(*kind),
-            Payload::Stream(_) => Kind::Builtin(Type::Stream),
-            Payload::Module(reader) => Kind::Module(reader.type_name()),
-        };
+        let kind = kind_of(&payload).ok_or(Refusal::WRONG_TYPE)?;
         let mut collection = self.replace_collection(key, kind).await?;
+        // The caller tells of it, after the event of the command.
+        collection.replaced_type = None;
         if collection.exists() {
             if !options.replaces {
                 return Ok(false);
@@ -133,7 +134,10 @@ impl Db<'_> {
             Payload::Collection(_, elements) => {
                 _ = add_elements(&mut collection, &elements).await?
             }
-            Payload::Stream(stream) => streams::import(&mut collection, &stream).await?,
+            Payload::Stream(stream, additions) => {
+                streams::import(&mut collection, &stream, &additions).await?
+            }
+            Payload::Array(elements) => elements.add_to(&mut collection).await?,
             Payload::Module(reader) => collection = types::restore(collection, reader).await?,
         }
         collection.expire_at = options.expire_at;
@@ -153,11 +157,27 @@ impl Db<'_> {
     }
 }
 
+/// `None` for a string.
+fn kind_of(payload: &Payload<'_>) -> Option<Kind> {
+    match payload {
+        Payload::String(_) => None,
+        Payload::Collection(kind, _) => Some(Kind::Builtin(*kind)),
+        Payload::Stream(..) => Some(Kind::Builtin(Type::Stream)),
+        Payload::Array(_) => Some(Kind::Array),
+        Payload::Module(reader) => Some(Kind::Module(reader.type_name())),
+    }
+}
+
 /// `None` for a hash whose fields have all expired.
 async fn payload_of(value: Peeked<'_>, dialect: Dialect) -> Result<Option<Vec<u8>>> {
     let contents = match value {
         Peeked::String(string) => Contents::String(string),
         Peeked::Collection(mut collection) => match collection.kind() {
+            Kind::Builtin(Type::Stream) => {
+                let (contents, additions) = streams::export_whole(&mut collection).await?;
+                return dump::write_stream(contents, additions, dialect).ok_or(TOO_LARGE).map(Some);
+            }
+            Kind::Array => return dump::array::payload(&mut collection).await.map(Some),
             Kind::Builtin(kind) => match LiveFields::of(&mut collection).await? {
                 None => contents_of(&mut collection, kind).await?,
                 Some(fields) if fields.len == 0 => return Ok(None),

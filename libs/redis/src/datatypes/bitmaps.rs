@@ -15,6 +15,7 @@ use crate::algorithms::bits::{
     Written,
 };
 use crate::db::{Db, ManyVisitor};
+use crate::layout::type_name::KeyType;
 use crate::layout::value::StringWriter;
 use crate::listeners::events::Event;
 
@@ -199,7 +200,9 @@ impl Db<'_> {
         let mut writer = StringWriter::edited(&mut stored);
         writer.extend(bytes);
         writer.finish();
+        let replaced = self.replaced_type(key).await?;
         self.put_stored(key, &stored, None).await?;
+        self.notify_replaced(key, replaced, KeyType::STRING);
         Ok(())
     }
 

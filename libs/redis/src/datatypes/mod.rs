@@ -2,6 +2,7 @@
 //!
 //! They use the basic operations of a `Db` or a collection, and make no write of the engine themselves.
 
+pub mod arrays;
 mod bitmaps;
 pub mod geo;
 pub mod hashes;

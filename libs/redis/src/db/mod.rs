@@ -18,6 +18,7 @@ mod paged;
 mod plain_puts;
 mod read;
 pub(crate) mod reclaim;
+mod replacement;
 mod sweeps;
 mod write;
 
@@ -30,7 +31,7 @@ pub use self::read::{KeyInfo, ManyVisitor};
 use crate::concurrency::key_name::KeyHash;
 use crate::drafts::{CombinedWrite, KeptRead, Sharing};
 use crate::layout::header::CollectionId;
-use crate::listeners::events::{ClientId, Event, EventClass, Interest};
+use crate::listeners::events::{ClientId, Event, EventClass, Interest, Subkeys};
 use crate::store::Store;
 use crate::write_path::transaction::{KeySet, Transaction};
 pub use crate::write_path::{Change, Tally};
@@ -275,12 +276,18 @@ impl<'s> Db<'s> {
     /// Notifies of an event that does not change a key.
     #[inline]
     pub fn notify(&mut self, event: Event, key: &[u8]) {
+        self.notify_about(event, key, Subkeys::new());
+    }
+
+    /// Like [`notify`](Self::notify), with the fields that the event concerns.
+    #[inline]
+    pub(crate) fn notify_about(&mut self, event: Event, key: &[u8], fields: Subkeys) {
         if !self.store.interest().includes(Interest::in_events(event.class)) {
             return;
         }
         match self.overlay.as_deref_mut() {
-            None => self.store.tell_event(event, self.keyspace, key),
-            Some(overlay) => overlay.note_event(event, self.keyspace, key),
+            None => self.store.tell_event_about(event, self.keyspace, key, &fields),
+            Some(overlay) => overlay.note_event(event, self.keyspace, key, fields),
         }
     }
 

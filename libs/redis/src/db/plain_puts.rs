@@ -49,6 +49,7 @@ impl Store {
         let is_told = |class| self.interest().includes(Interest::in_events(class));
         let has_event = is_told(EventClass::STRING)
             || is_told(EventClass::NEW)
+            || self.tells_of_replacements()
             || expires && is_told(EventClass::GENERIC);
         !has_event
     }

@@ -288,10 +288,14 @@ impl Db<'_> {
         let mut visit = |parts: Parts<'_>| {
             let start = parts.span(Header::SPAN).unwrap_or_default();
             let value = Value::decode(start);
-            let is_of_module = matches!(Kind::split(start), Some((Kind::Module(_), _)));
+            let encoding = match Kind::split(start) {
+                Some((Kind::Module(_), _)) => "raw",
+                Some((Kind::Array, _)) => "sliced-array",
+                _ => value.encoding(),
+            };
             info = Some(KeyInfo {
                 kind: value.kind(),
-                encoding: if is_of_module { "raw" } else { value.encoding() },
+                encoding,
                 expire_at: parts.expire_at,
                 value_bytes: parts.value_len() + Header::of(start).map_or(0, |it| it.paged_bytes()),
             });

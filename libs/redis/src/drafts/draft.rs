@@ -12,7 +12,7 @@ use super::size::Size;
 use crate::concurrency::key_name::NameHasher;
 use crate::layout::header::Header;
 use crate::layout::pages::PageNumber;
-use crate::listeners::events::Event;
+use crate::listeners::events::{Event, Subkeys};
 
 /// Up to this many pages are searched one by one.
 const SEARCHED_PAGES: usize = 8;
@@ -168,7 +168,7 @@ pub(crate) struct Draft {
     used_buffers: usize,
     /// The indexes of the pages beyond [`SEARCHED_PAGES`].
     indexes: HashMap<PageNumber, usize, BuildHasherDefault<NameHasher>>,
-    pub(crate) events: Vec<Event>,
+    pub(crate) events: Vec<(Event, Subkeys)>,
     /// The nodes that were allocated.
     pub(crate) allocations: usize,
     /// Whether an element was added, whatever else was removed.
@@ -225,9 +225,9 @@ impl Draft {
     }
 
     #[inline]
-    pub(crate) fn add_event(&mut self, event: Event) {
+    pub(crate) fn add_event(&mut self, event: Event, fields: Subkeys) {
         self.revision += 1;
-        self.events.push(event);
+        self.events.push((event, fields));
     }
 
     #[inline]

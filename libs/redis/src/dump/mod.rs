@@ -23,6 +23,7 @@
 //! [`lzf`] data). Payloads come from clients, so no memory is allocated for a length that exceeds
 //! the given bytes.
 
+pub(crate) mod array;
 pub(crate) mod budget;
 mod contents;
 pub(crate) mod elements;
@@ -49,7 +50,7 @@ pub use self::contents::{Contents, Strings};
 pub use self::module::{PayloadReader, PayloadWriter};
 use self::source::Source;
 use self::type_bytes::STRING;
-pub(crate) use self::values::Payload;
+pub(crate) use self::values::{Payload, write_stream};
 pub use self::values::{read, write};
 pub use crate::algorithms::crc64::crc64;
 

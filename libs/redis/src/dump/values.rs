@@ -5,18 +5,19 @@
 
 use std::collections::HashSet;
 
+use super::array::{ArrayPart, ArrayReader};
 use super::budget::Budget;
 use super::contents::{Contents, Strings};
 use super::elements::{CollectionReader, Elements};
 use super::module::PayloadReader;
 use super::source::Source;
 use super::stream::{self, Revision};
-use super::type_bytes::{HASH, LIST, MODULE, SET, SORTED_SET, STREAM_3, STRING};
+use super::type_bytes::{HASH, LIST, MODULE, SET, SORTED_SET, STREAM_3, STRING, redis};
 use super::{
-    Compression, DumpError, Input, finish, push_len, push_string, require, verify_with_dialect,
-    write_string,
+    Compression, Dialect, DumpError, Input, REDIS_VERSION_MAX, finish, finish_as, push_len,
+    push_string, require, verify_with_dialect, write_string,
 };
-use crate::datatypes::streams::StreamContents;
+use crate::datatypes::streams::{Additions, StreamContents};
 use crate::layout::value::Type;
 
 /// A payload of any type.
@@ -24,13 +25,15 @@ pub(crate) enum Payload<'a> {
     String(Vec<u8>),
     /// A list, a hash, a set or a sorted set.
     Collection(Type, Elements),
-    Stream(StreamContents),
+    Stream(StreamContents, Additions),
+    Array(ArrayPart),
     /// Only the module can parse the rest.
     Module(PayloadReader<'a>),
 }
 
 impl<'a> Payload<'a> {
-    /// Like [`read`], but also accepts the payload of a module's type, and field expiries.
+    /// Like [`read`], but also accepts the payload of a module's type or of an array, and field
+    /// expiries.
     pub(crate) fn parse(payload: &'a [u8], string_bytes_max: usize) -> Result<Self, DumpError> {
         if payload.first() == Some(&MODULE) {
             return PayloadReader::new(payload, string_bytes_max).map(Self::Module);
@@ -43,7 +46,13 @@ impl<'a> Payload<'a> {
             return input.string(string_bytes_max).map(Self::String);
         }
         if let Some(revision) = Revision::of(type_byte, dialect) {
-            return stream::read(&mut input, budget, revision).map(Self::Stream);
+            let (contents, additions) = stream::read(&mut input, budget, revision)?;
+            return Ok(Self::Stream(contents, additions));
+        }
+        if (type_byte, dialect) == (redis::ARRAY, Dialect::Redis) {
+            let mut reader = ArrayReader::begin(&mut input)?;
+            require(!reader.is_done())?;
+            return reader.read_part(&mut input, &mut budget, |_| false).map(Self::Array);
         }
         let reader = CollectionReader::begin(&mut input, type_byte, dialect)?;
         let mut reader = reader.ok_or(DumpError::Format)?;
@@ -69,13 +78,13 @@ impl<'a> Payload<'a> {
 /// Any [`DumpError`]. These are errors of the format:
 /// - an empty collection other than a stream, a repeated member or field, a score of NaN;
 /// - a stream whose parts contradict each other;
-/// - a hash with field expiries, which [`Contents`] cannot hold;
+/// - an array, or a hash with field expiries, which [`Contents`] cannot hold;
 /// - contents beyond [`contents_bytes_max`](super::contents_bytes_max).
 pub fn read(payload: &[u8], string_bytes_max: usize) -> Result<Contents, DumpError> {
     match Payload::parse(payload, string_bytes_max)? {
         Payload::String(string) => Ok(Contents::String(string)),
-        Payload::Stream(stream) => Ok(Contents::Stream(stream)),
-        Payload::Module(_) => Err(DumpError::Format),
+        Payload::Stream(stream, additions) => Ok(Contents::Stream(additions.fold_into(stream))),
+        Payload::Module(_) | Payload::Array(_) => Err(DumpError::Format),
         Payload::Collection(_, elements) if elements.has_expiries() => Err(DumpError::Format),
         Payload::Collection(kind, Elements { strings, scores, .. }) => Ok(match kind {
             Type::List => Contents::List(strings),
@@ -98,11 +107,25 @@ pub fn write(contents: &Contents) -> Option<Vec<u8>> {
         }
         Contents::Stream(contents) => {
             let mut body = vec![STREAM_3];
-            stream::write(&mut body, contents)?;
+            stream::write(&mut body, contents, None)?;
             body
         }
     };
     Some(finish(body))
+}
+
+/// Like [`write()`]. Only a stream that has additions gets the payload of Redis 8.8.
+pub(crate) fn write_stream(
+    contents: StreamContents,
+    additions: Additions,
+    dialect: Dialect,
+) -> Option<Vec<u8>> {
+    if additions.is_empty() || dialect == Dialect::Valkey {
+        return write(&Contents::Stream(additions.fold_into(contents)));
+    }
+    let mut body = vec![redis::STREAM_5];
+    stream::write(&mut body, &contents, Some(&additions))?;
+    Some(finish_as(REDIS_VERSION_MAX, body))
 }
 
 fn plain_body(encoding: u8, count: usize, strings: &Strings, scores: &[f64]) -> Vec<u8> {

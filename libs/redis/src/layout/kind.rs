@@ -3,13 +3,18 @@
 //! ```text
 //! built-in type    = mark
 //! type of a module = 0xFD 0x01 name (9)
+//! array            = 0xFD 0x01 "std-array"
 //! ```
+//!
+//! An array is stored like the value of a module. So a version without arrays keeps its pages.
 
-use super::type_name::TypeName;
+use super::type_name::{KeyType, TypeName};
 use super::value::{EXTENDED, Type, Value};
 
 /// The mark of further types, and the id of those that modules define.
 const MODULE: [u8; 2] = [EXTENDED, 1];
+/// The name under which arrays are stored. No module can have it.
+pub(crate) const ARRAY_NAME: TypeName = TypeName::new("std-array");
 /// No kind takes more bytes of a head.
 pub(super) const KIND_BYTES_MAX: usize = MODULE.len() + TypeName::LEN;
 
@@ -18,6 +23,7 @@ pub(super) const KIND_BYTES_MAX: usize = MODULE.len() + TypeName::LEN;
 pub(crate) enum Kind {
     Builtin(Type),
     Module(TypeName),
+    Array,
 }
 
 impl Kind {
@@ -27,7 +33,8 @@ impl Kind {
             return Some((Self::Builtin(kind), bytes));
         }
         let (name, rest) = stored.strip_prefix(&MODULE)?.split_first_chunk()?;
-        Some((Self::Module(TypeName::from_bytes(*name)?), rest))
+        let name = TypeName::from_bytes(*name)?;
+        Some((if name == ARRAY_NAME { Self::Array } else { Self::Module(name) }, rest))
     }
 
     /// Returns the bytes behind the kind, if a stored value is of this kind.
@@ -36,6 +43,7 @@ impl Kind {
         match self {
             Self::Builtin(kind) => stored.strip_prefix(&[kind.mark()]),
             Self::Module(name) => stored.strip_prefix(&MODULE)?.strip_prefix(name.as_bytes()),
+            Self::Array => stored.strip_prefix(&MODULE)?.strip_prefix(ARRAY_NAME.as_bytes()),
         }
     }
 
@@ -44,6 +52,7 @@ impl Kind {
         match self {
             Self::Builtin(kind) => out.extend([kind.mark()]),
             Self::Module(name) => out.extend(MODULE.into_iter().chain(*name.as_bytes())),
+            Self::Array => out.extend(MODULE.into_iter().chain(*ARRAY_NAME.as_bytes())),
         }
     }
 }
@@ -52,6 +61,16 @@ impl From<Type> for Kind {
     #[inline]
     fn from(kind: Type) -> Self {
         Self::Builtin(kind)
+    }
+}
+
+impl From<Kind> for KeyType {
+    fn from(kind: Kind) -> Self {
+        match kind {
+            Kind::Builtin(kind) => Self::Builtin(kind),
+            Kind::Module(name) => Self::Module(name),
+            Kind::Array => Self::Array,
+        }
     }
 }
 

@@ -89,15 +89,19 @@ pub enum KeyType {
     Module(TypeName),
     /// A type that a later version has written.
     Unknown,
+    /// A sparse [array](crate::arrays).
+    Array,
 }
 
 impl KeyType {
+    pub(crate) const STRING: Self = Self::Builtin(Type::String);
+
     /// The type of a value, from the start of its stored form as [`Db::read`](crate::Db::read)
     /// shows it.
     pub fn of(stored: &[u8]) -> Self {
         match Kind::split(stored) {
-            Some((Kind::Module(name), _)) => Self::Module(name),
-            _ => Value::decode(stored).kind().map_or(Self::Unknown, Self::Builtin),
+            Some((kind, _)) => kind.into(),
+            None => Value::decode(stored).kind().map_or(Self::Unknown, Self::Builtin),
         }
     }
 
@@ -107,6 +111,7 @@ impl KeyType {
             Self::Builtin(kind) => kind.name(),
             Self::Module(name) => name.as_str(),
             Self::Unknown => "unknown",
+            Self::Array => "array",
         }
     }
 }

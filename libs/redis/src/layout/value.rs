@@ -8,7 +8,7 @@
 //! |---|---|
 //! | below `0xF8` | none: the byte is the first one of a string |
 //! | `0xF8` ... `0xFC` | list, hash, set, sorted set, stream (`docs/collections.md`) |
-//! | `0xFD` | the id of a further type: 0 is a [long string](crate::paged_strings), 1 a [module's type](crate::types) |
+//! | `0xFD` | the id of a further type: 0 is a [long string](crate::paged_strings), 1 a [module's type](crate::types) or an array |
 //! | `0xFE` | a string that was edited while it was short; its encoding is `raw` |
 //! | `0xFF` | a string that begins with a byte of `0xF8` or above |
 

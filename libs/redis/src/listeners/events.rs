@@ -37,6 +37,12 @@ bitflags! {
         const NEW = 1 << 10;
         /// `d`: the types of modules.
         const MODULE = 1 << 11;
+        /// `a`: arrays.
+        const ARRAY = 1 << 12;
+        /// `o`: the whole value of a key was replaced.
+        const OVERWRITTEN = 1 << 13;
+        /// `c`: it was replaced by one of another type.
+        const TYPE_CHANGED = 1 << 14;
     }
 }
 
@@ -55,6 +61,9 @@ impl EventClass {
         (b'd', Self::MODULE),
         (b'm', Self::KEY_MISS),
         (b'n', Self::NEW),
+        (b'a', Self::ARRAY),
+        (b'o', Self::OVERWRITTEN),
+        (b'c', Self::TYPE_CHANGED),
     ];
 }
 
@@ -62,8 +71,12 @@ bitflags! {
     /// The notifications that an observer wants.
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
     pub struct Interest: u32 {
-        /// The events of all classes.
-        const EVENTS = EventClass::all().bits();
+        /// The events of all classes, except the two of replaced values, which cost a read.
+        const EVENTS = EventClass::all().bits() & !Self::REPLACEMENTS.bits();
+        /// The events `overwritten` and `type_changed`.
+        const REPLACEMENTS = EventClass::OVERWRITTEN.bits() | EventClass::TYPE_CHANGED.bits();
+        /// The fields that the events of hashes concern.
+        const SUBKEYS = 1 << 30;
         /// Every modification of a key.
         const MODIFICATIONS = 1 << 31;
     }
@@ -129,11 +142,18 @@ impl Event {
     }
 }
 
+/// The fields that an event concerns. There are none without [`Interest::SUBKEYS`].
+pub(crate) type Subkeys = Vec<Box<[u8]>>;
+
 /// Receives notifications about keys, after each operation has taken effect. The methods run on the
 /// command's thread: they must not block, and must not call the store.
 pub trait Observer: Send + Sync {
     /// An event of a key.
     fn event(&self, event: Event, database: KeyspaceId, key: &[u8]);
+
+    /// Follows [`event`](Self::event), if that concerns some fields of a hash. It needs
+    /// [`Interest::SUBKEYS`].
+    fn subkey_event(&self, _: Event, _database: KeyspaceId, _key: &[u8], _fields: &[Box<[u8]>]) {}
 
     /// A key was modified by `client`.
     fn modified(&self, database: KeyspaceId, key: &[u8], client: ClientId);

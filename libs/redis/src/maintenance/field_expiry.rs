@@ -97,11 +97,12 @@ async fn remove_expired(db: &mut Db<'_>, key: &[u8]) -> Result<Option<UnixMillis
         Err(refusal) if refusal.kind() == RefusalKind::WrongType => return Ok(None),
         opened => opened?,
     };
-    let has_removed = times::remove_expired(&mut hash, now, REMOVED_AT_ONCE).await?;
+    let mut fields = Vec::new();
+    let has_removed = times::remove_expired(&mut hash, now, REMOVED_AT_ONCE, &mut fields).await?;
     // A hash with more expired fields goes behind the others that are due.
     let next = hash.deadline().map(|deadline| deadline.max(now.plus(u64::from(!has_removed))));
     if has_removed {
-        hash.notify(EXPIRED);
+        hash.notify_about(EXPIRED, fields);
         hash.without_waking().commit().await?;
     }
     Ok(next)

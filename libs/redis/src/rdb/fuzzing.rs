@@ -18,7 +18,7 @@ pub async fn load_anything(store: &Store, mut bytes: &[u8]) -> bool {
         Err(_) => return false,
     }
     let mut file = Vec::new();
-    let options = SaveOptions { format: Format::Valkey, ..SaveOptions::default() };
+    let options = SaveOptions { format: Format::Redis8_8, ..SaveOptions::default() };
     let saved = save(store, &[], &mut file, options, &mut |_| {}).await.expect("it can be saved");
     begin_load(store).await.expect("the store can be cleared");
     let again = load(store, &mut file.as_slice(), LoadOptions::default(), &mut |_| {}).await;

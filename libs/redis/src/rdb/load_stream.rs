@@ -4,10 +4,11 @@ use super::file_input::FileInput;
 use super::load_value::{Failure, ValueLoader};
 use super::report::{PROGRESS_BYTES, SkipReason};
 use crate::collection::{ADDED_AT_ONCE, Collection};
+use crate::datatypes::streams::StreamEntry;
 use crate::datatypes::streams::transfer::{self, Counters, Holder};
-use crate::datatypes::streams::{ConsumerContents, StreamEntry};
+use crate::dump::budget::Budget;
 use crate::dump::source::{STRING_BYTES_MAX, Source};
-use crate::dump::stream::{NodeReader, Revision, group, skip_producers, take_raw_id};
+use crate::dump::stream::{NodeReader, Revision, group, producers, take_raw_id};
 use crate::dump::{DumpError, require};
 
 /// Fills an empty stream. If the store cannot hold it, reads past the rest and returns why.
@@ -41,7 +42,10 @@ pub(super) async fn fill(
     for _ in 0..groups.input.number()? {
         groups.load_group(&counters).await?;
     }
-    skip_producers(&mut loader.input, revision)?;
+    let mut budget = Budget::without_total(bytes_max);
+    if let Some(idempotence) = producers::read(&mut loader.input, &mut budget, revision)? {
+        idempotence.import(stream).await?;
+    }
     Ok(None)
 }
 
@@ -80,18 +84,12 @@ impl GroupLoader<'_, '_, '_> {
         }
         let released =
             if self.revision >= Revision::WithReleased { self.input.number()? } else { 0 };
-        if released > 0 {
-            let nameless = match group.consumer(self.stream, b"").await? {
-                Some(consumer) => consumer,
-                None => group.add_consumer(self.stream, &ConsumerContents::default()).await?,
-            };
-            self.hand_over(nameless, released).await?;
-        }
+        self.hand_over(group, released).await?;
         // An entry is taken at most once, so this also finds an id that was pending twice.
         Ok(require(owned + released == pending)?)
     }
 
-    /// Reads ids, and gives these pending entries to a consumer.
+    /// Reads ids, and gives these pending entries to a consumer, or back to their group.
     async fn hand_over(&mut self, consumer: Holder, count: u64) -> Result<(), Failure> {
         for _ in 0..count {
             require(consumer.take(self.stream, take_raw_id(self.input)?).await?)?;
@@ -135,7 +133,7 @@ fn skip_rest(
             skip_ids(input)?;
         }
     }
-    skip_producers(input, revision)
+    producers::read(input, &mut Budget::without_total(STRING_BYTES_MAX), revision).map(drop)
 }
 
 fn skip_ids(input: &mut FileInput<'_>) -> Result<(), DumpError> {

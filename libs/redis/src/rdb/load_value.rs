@@ -10,6 +10,7 @@ use super::report::{PROGRESS_BYTES, Progress, SkipReason};
 use crate::collection::{ADDED_AT_ONCE, Collection};
 use crate::commands::payloads::RestoreOptions;
 use crate::datatypes::hashes::times::has_field_expiries;
+use crate::dump::array::{ArrayPart, ArrayReader};
 use crate::dump::budget::Budget;
 use crate::dump::elements::{CollectionReader, Elements};
 use crate::dump::filling::add_elements;
@@ -17,7 +18,8 @@ use crate::dump::module::{self, PayloadWriter};
 use crate::dump::source::{STRING_BYTES_MAX, Source};
 use crate::dump::stream::Revision;
 use crate::dump::type_bytes::{MODULE, STREAM_3, STRING, redis, valkey};
-use crate::dump::{Dialect, DumpError, require};
+use crate::dump::{Dialect, DumpError, Strings, require};
+use crate::layout::kind::Kind;
 use crate::layout::value::{ESCAPED, FIRST_MARK, Type};
 use crate::store::Store;
 use crate::write_path::Tally;
@@ -124,7 +126,8 @@ impl<'a> ValueLoader<'a> {
         match (type_byte, Revision::of(type_byte, self.dialect)) {
             (_, Some(revision)) => Box::pin(self.load_stream(revision, target)).await,
             (MODULE, _) => Box::pin(self.load_module_value(target)).await,
-            _ => self.skip(type_byte).map(|()| Outcome::Skipped(SkipReason::Array)),
+            (redis::ARRAY, _) => Box::pin(self.load_array(target)).await,
+            _ => Err(Failure::UnknownType(type_byte)),
         }
     }
 
@@ -141,7 +144,10 @@ impl<'a> ValueLoader<'a> {
                 module::read_id(input)?;
                 module::read_items(input, None)?;
             }
-            (redis::ARRAY, _) => skip_array(input)?,
+            (redis::ARRAY, _) => {
+                let mut reader = ArrayReader::begin(input)?;
+                self.skip_array(&mut reader)?;
+            }
             _ => return Err(Failure::UnknownType(type_byte)),
         }
         Ok(())
@@ -184,7 +190,8 @@ impl<'a> ValueLoader<'a> {
             }
             // Less than a chunk is never written ahead. The expiry cycle must not look for fields
             // before the commit.
-            if !reader.is_done() || is_chunk(&self.elements) || self.elements.has_expiries() {
+            if !reader.is_done() || is_chunk(&self.elements.strings) || self.elements.has_expiries()
+            {
                 collection.lock_for_pages().await;
             }
             match add_elements(&mut collection, &self.elements).await {
@@ -217,6 +224,43 @@ impl<'a> ValueLoader<'a> {
         }
         let committed = self.commit(stream, target).await;
         self.outcome_of(committed, tally).await
+    }
+
+    async fn load_array(&mut self, target: Target<'_>) -> Result<Outcome, Failure> {
+        let bytes_max = self.store.string_bytes_max();
+        let mut reader = ArrayReader::begin(&mut self.input)?;
+        if reader.is_done() {
+            return Ok(Outcome::Expired);
+        }
+        let mut tally = Tally::default();
+        let mut db = self.writer.db(target.database, &mut tally);
+        let mut array = db.begin_loading(target.key, Kind::Array);
+        array.lock_for_pages().await;
+        while !reader.is_done() {
+            let part = self.read_array_chunk(&mut reader)?;
+            let outcome = if part.values.iter().any(|value| value.len() > bytes_max) {
+                Outcome::Skipped(SkipReason::ValueTooLong(bytes_max))
+            } else if let Err(refusal) = part.add_to(&mut array).await {
+                skipped_for(refusal)?
+            } else {
+                continue;
+            };
+            return self.skip_array(&mut reader).map(|()| outcome);
+        }
+        let committed = self.commit(array, target).await;
+        self.outcome_of(committed, tally).await
+    }
+
+    fn read_array_chunk(&mut self, reader: &mut ArrayReader) -> Result<ArrayPart, DumpError> {
+        self.tell_progress(PROGRESS_BYTES);
+        reader.read_part(&mut self.input, &mut Budget::without_total(STRING_BYTES_MAX), is_chunk)
+    }
+
+    fn skip_array(&mut self, reader: &mut ArrayReader) -> Result<(), Failure> {
+        while !reader.is_done() {
+            self.read_array_chunk(reader)?;
+        }
+        Ok(())
     }
 
     async fn load_module_value(&mut self, target: Target<'_>) -> Result<Outcome, Failure> {
@@ -265,7 +309,7 @@ impl<'a> ValueLoader<'a> {
     fn read_chunk(&mut self, reader: &mut CollectionReader) -> Result<(), DumpError> {
         let mut budget = Budget::without_total(STRING_BYTES_MAX);
         self.elements.clear();
-        while !reader.is_done() && !is_chunk(&self.elements) {
+        while !reader.is_done() && !is_chunk(&self.elements.strings) {
             reader.read_part(&mut self.input, &mut budget, &mut self.elements)?;
         }
         Ok(())
@@ -280,8 +324,8 @@ impl<'a> ValueLoader<'a> {
     }
 }
 
-fn is_chunk(elements: &Elements) -> bool {
-    elements.strings.len() >= ADDED_AT_ONCE || elements.strings.total_bytes() >= CHUNK_BYTES
+fn is_chunk(strings: &Strings) -> bool {
+    strings.len() >= ADDED_AT_ONCE || strings.total_bytes() >= CHUNK_BYTES
 }
 
 /// A value beyond a limit is skipped. Any other failure of the engine ends the load.
@@ -292,23 +336,4 @@ fn skipped_for(refusal: Refusal) -> Result<Outcome, Failure> {
         }
         refusal => Ok(Outcome::Skipped(SkipReason::Refused(refusal.to_string()))),
     }
-}
-
-/// Reads past an array of Redis 8.8: a count, a cursor if it has one, and elements with their index.
-fn skip_array(input: &mut FileInput<'_>) -> Result<(), DumpError> {
-    let count = input.number()?;
-    if input.number()? != 0 {
-        let _cursor = input.number()?;
-    }
-    for _ in 0..count {
-        let _index = input.number()?;
-        match input.number()? {
-            // A long and a short string.
-            0 | 3 => input.skip_string()?,
-            // An integer and a floating-point number.
-            1 | 2 => input.skip(8)?,
-            _ => return Err(DumpError::Format),
-        }
-    }
-    Ok(())
 }

@@ -140,7 +140,7 @@ pub enum SkipReason {
     /// The value has this type of a module.
     #[error("it has the type '{0}' of a module")]
     Module(TypeName),
-    /// The value is an array of Redis 8.8.
+    /// The value is an array, which only the format of Redis 8.8 has.
     #[error("it is an array")]
     Array,
     /// The value is a hash with field expiries.

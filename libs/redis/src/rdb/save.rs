@@ -36,6 +36,8 @@ pub enum Format {
     Redis,
     /// `VALKEY080`, which Valkey 9 and later load.
     Valkey,
+    /// RDB 14, which Redis 8.8 and later load. It has arrays, and all parts of streams.
+    Redis8_8,
 }
 
 impl Format {
@@ -43,7 +45,7 @@ impl Format {
     pub(super) fn dialect(self) -> Option<Dialect> {
         match self {
             Self::Common => None,
-            Self::Redis => Some(Dialect::Redis),
+            Self::Redis | Self::Redis8_8 => Some(Dialect::Redis),
             Self::Valkey => Some(Dialect::Valkey),
         }
     }
@@ -53,6 +55,7 @@ impl Format {
             Self::Common => b"REDIS0011",
             Self::Redis => b"REDIS0012",
             Self::Valkey => b"VALKEY080",
+            Self::Redis8_8 => b"REDIS0014",
         }
     }
 
@@ -62,6 +65,7 @@ impl Format {
             Self::Common => ("redis-ver", "7.2.0"),
             Self::Redis => ("redis-ver", "7.4.0"),
             Self::Valkey => ("valkey-ver", "9.0.0"),
+            Self::Redis8_8 => ("redis-ver", "8.8.0"),
         }
     }
 }

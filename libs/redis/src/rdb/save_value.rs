@@ -8,19 +8,20 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 use super::file_output::FileOutput;
 use super::opcodes::EXPIRY_MILLIS;
 use super::report::SkipReason;
-use super::save::SaveOptions;
+use super::save::{Format, SaveOptions};
 use crate::collection::sections::{FIELDS, MEMBERS};
 use crate::collection::{Collection, Deque, End, scored};
 use crate::commands::payloads::TOO_LARGE;
-use crate::datatypes::hashes;
 use crate::datatypes::hashes::transfer::LiveFields;
+use crate::datatypes::streams::idempotence::Idempotence;
 use crate::datatypes::streams::transfer::{self, Counters, Holder};
-use crate::datatypes::streams::{Delivery, EntryRef, StreamEntry};
+use crate::datatypes::streams::{ConsumerContents, Delivery, EntryRef, StreamEntry};
+use crate::datatypes::{arrays, hashes};
 use crate::dump::expiring_fields::FieldWriter;
 use crate::dump::stream::node::Divider;
-use crate::dump::stream::{group, push_counters, push_node, raw_id};
-use crate::dump::type_bytes::{HASH, LIST, MODULE, SET, SORTED_SET, STREAM_3};
-use crate::dump::{Compression, FOOTER_BYTES, push_len, push_string};
+use crate::dump::stream::{group, producers, push_counters, push_node, raw_id};
+use crate::dump::type_bytes::{HASH, LIST, MODULE, SET, SORTED_SET, STREAM_3, redis};
+use crate::dump::{Compression, FOOTER_BYTES, array, push_len, push_string};
 use crate::extensions::types;
 use crate::layout::element::Element;
 use crate::layout::kind::Kind;
@@ -57,6 +58,8 @@ pub(super) async fn write_collection(
             return write_module_value(output, key, collection, name).await;
         }
         Kind::Module(name) => return Ok(Some(SkipReason::Module(name))),
+        Kind::Array if options.format != Format::Redis8_8 => return Ok(Some(SkipReason::Array)),
+        Kind::Array => return write_array(output, key, &mut collection).await.map(|()| None),
         Kind::Builtin(kind) => kind,
     };
     let collection = &mut collection;
@@ -88,13 +91,38 @@ pub(super) async fn write_collection(
             };
             scored::for_each(collection, &mut write).await?;
         }
+        Type::Stream if options.format == Format::Redis8_8 => {
+            begin_key(output, redis::STREAM_5, key, expire_at);
+            write_entries(output, collection).await?;
+            write_groups(output, collection, Released::Listed).await?;
+            let idempotence = Idempotence::export(collection).await?;
+            producers::write(&mut output.buffer, &idempotence.unwrap_or(Idempotence::UNUSED));
+        }
         Type::Stream => {
             begin_key(output, STREAM_3, key, expire_at);
             write_entries(output, collection).await?;
-            write_groups(output, collection).await?;
+            write_groups(output, collection, Released::OfNamelessConsumer).await?;
         }
     }
     Ok(None)
+}
+
+async fn write_array(
+    output: &mut FileOutput<'_>,
+    key: &[u8],
+    collection: &mut Collection<'_>,
+) -> Result<()> {
+    if output.is_abandoned() {
+        return Ok(());
+    }
+    begin_key(output, redis::ARRAY, key, collection.expire_at);
+    array::push_start(&mut output.buffer, collection)?;
+    let mut write = |index: u64, value: &[u8]| {
+        array::push_element(&mut output.buffer, index, value);
+        output.pass_on_if_full();
+        ControlFlow::Continue(())
+    };
+    arrays::elements::visit(collection, array::ALL, &mut write).await
 }
 
 async fn write_hash(
@@ -186,34 +214,60 @@ async fn write_entries(output: &mut FileOutput<'_>, stream: &mut Collection<'_>)
     if all_fit { Ok(()) } else { Err(TOO_LARGE) }
 }
 
-async fn write_groups(output: &mut FileOutput<'_>, stream: &mut Collection<'_>) -> Result<()> {
+/// How a file has the entries that XNACK has released.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Released {
+    Listed,
+    OfNamelessConsumer,
+}
+
+async fn write_groups(
+    output: &mut FileOutput<'_>,
+    stream: &mut Collection<'_>,
+    form: Released,
+) -> Result<()> {
     let groups = Holder::groups(stream).await?;
     push_len(&mut output.buffer, groups.len());
     for (contents, group) in groups {
         group::push_start(&mut output.buffer, &contents);
-        write_pending(output, stream, group, group::push_delivery).await?;
+        write_pending(output, stream, group, &[], group::push_delivery).await?;
         let consumers = group.consumers(stream).await?;
-        push_len(&mut output.buffer, consumers.len());
+        let released = group.released(stream).await?;
+        let adopted = if form == Released::Listed { &[][..] } else { &released };
+        let has_nameless = consumers.first().is_some_and(|(first, _)| first.name.is_empty());
+        let adds_nameless = !adopted.is_empty() && !has_nameless;
+        push_len(&mut output.buffer, consumers.len() + usize::from(adds_nameless));
+        if adds_nameless {
+            group::push_consumer_start(&mut output.buffer, &ConsumerContents::default());
+            group::push_ids(&mut output.buffer, adopted);
+        }
         for (contents, consumer) in consumers {
             group::push_consumer_start(&mut output.buffer, &contents);
-            write_pending(output, stream, consumer, |out, it| out.extend(raw_id(it.id))).await?;
+            let more = if contents.name.is_empty() { adopted } else { &[] };
+            write_pending(output, stream, consumer, more, |out, it| out.extend(raw_id(it.id)))
+                .await?;
+        }
+        if form == Released::Listed {
+            group::push_ids(&mut output.buffer, &released);
         }
     }
     Ok(())
 }
 
-/// Writes the count of the pending entries, and what `push` makes of each.
+/// Writes the count of a holder's pending entries and of some more, and what `push` makes of each.
 async fn write_pending(
     output: &mut FileOutput<'_>,
     stream: &mut Collection<'_>,
     holder: Holder,
+    more: &[Delivery],
     push: fn(&mut Vec<u8>, &Delivery),
 ) -> Result<()> {
-    push_len(&mut output.buffer, holder.pending_count(stream).await?);
+    push_len(&mut output.buffer, holder.pending_count(stream).await? + more.len());
     output.pass_on_if_full();
     let mut write = |delivery: Delivery| {
         push(&mut output.buffer, &delivery);
         output.pass_on_if_full();
     };
+    more.iter().copied().for_each(&mut write);
     holder.for_each_pending(stream, &mut write).await
 }

@@ -9,7 +9,7 @@ use ferrokit_protocol::refusal::Result;
 
 use super::Store;
 use crate::layout::type_name::TypeName;
-use crate::listeners::events::{ClientId, Event, Interest, Observer};
+use crate::listeners::events::{ClientId, Event, Interest, Observer, Subkeys};
 use crate::listeners::follow::{Follower, Followers, Queue};
 use crate::listeners::waiters::Waiters;
 
@@ -61,11 +61,40 @@ impl Store {
     /// Notifies the observer of an event, if it is interested.
     #[inline]
     pub fn tell_event(&self, event: Event, keyspace: KeyspaceId, key: &[u8]) {
+        self.tell_event_about(event, keyspace, key, &[]);
+    }
+
+    /// Like [`tell_event`](Self::tell_event), with the fields that the event concerns.
+    #[inline]
+    pub(crate) fn tell_event_about(
+        &self,
+        event: Event,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        fields: &[Box<[u8]>],
+    ) {
         if self.interest().includes(Interest::in_events(event.class))
             && let Some(observer) = self.listeners.observer.get()
         {
             observer.event(event, keyspace, key);
+            if !fields.is_empty() {
+                observer.subkey_event(event, keyspace, key, fields);
+            }
         }
+    }
+
+    #[inline]
+    pub(crate) fn tells_of_subkeys(&self) -> bool {
+        self.interest().includes(Interest::SUBKEYS)
+    }
+
+    /// Copies the fields of an event, if the observer wants them.
+    #[inline]
+    pub(crate) fn subkeys<'f>(&self, fields: impl IntoIterator<Item = &'f [u8]>) -> Subkeys {
+        if !self.tells_of_subkeys() {
+            return Subkeys::new();
+        }
+        fields.into_iter().map(Box::from).collect()
     }
 
     /// Tells the reclaimer, the waiters and the observer of a write that has ended.

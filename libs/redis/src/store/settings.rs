@@ -17,7 +17,7 @@ const VALUE_SPARE_BYTES: usize = 16;
 const SPARSE_SKETCH_BYTES_MAX: usize = 3000;
 
 /// The defaults of Redis, in the order of the variants.
-const DEFAULTS: [i64; 10] = [512, 64, -2, 512, 128, 64, 128, 64, 4096, 100];
+const DEFAULTS: [i64; 12] = [512, 64, -2, 512, 128, 64, 128, 64, 4096, 100, 100, 100];
 
 /// The parameters that may change while the store serves.
 pub(super) struct Settings {
@@ -73,6 +73,10 @@ pub enum EncodingLimit {
     StreamNodeBytes,
     /// `stream-node-max-entries`.
     StreamNodeEntries,
+    /// `stream-idmp-duration`: how long a stream remembers the messages of idempotent producers.
+    StreamMessageSecs,
+    /// `stream-idmp-maxsize`: how many of each producer.
+    StreamMessages,
 }
 
 impl EncodingLimit {

@@ -33,7 +33,8 @@ fn new_and_missed_keys_are_notified() {
         let store = Store::new(ferrokit_engines::open(&host, "memory:").unwrap(), &host.env);
         let told = Arc::new(Told::default());
         assert!(store.set_observer(Arc::<Told>::clone(&told)).is_ok());
-        let classes = EventClass::LETTERS.iter().map(|(_, class)| Interest::in_events(*class));
+        let letters = EventClass::LETTERS.iter().filter(|(letter, _)| !b"oc".contains(letter));
+        let classes = letters.map(|(_, class)| Interest::in_events(*class));
         store.set_interest(classes.fold(Interest::NONE, Interest::and));
         let expect = |expected: &[&str], run: &dyn Fn(&mut Db<'_>) -> Result<(), Refusal>| {
             let mut tally = Tally::default();

@@ -307,7 +307,8 @@ fn a_hook_changes_no_notification() {
     let notifications = |case: Case| {
         let told = Arc::new(Told::default());
         assert!(case.store.set_observer(Arc::<Told>::clone(&told)).is_ok());
-        let classes = EventClass::LETTERS.iter().map(|(_, class)| Interest::in_events(*class));
+        let letters = EventClass::LETTERS.iter().filter(|(letter, _)| !b"oc".contains(letter));
+        let classes = letters.map(|(_, class)| Interest::in_events(*class));
         case.store.set_interest(classes.fold(Interest::MODIFICATIONS, Interest::and));
         (0..22).for_each(|number| case.run(async |db| step(db, number).await).unwrap());
         told.0.lock().unwrap().clone()

@@ -6,7 +6,7 @@ use ferrokit_protocol::refusal::Result;
 use super::{put_all, times};
 use crate::collection::Collection;
 use crate::collection::sections::FIELDS;
-use crate::listeners::events::{Event, EventClass};
+use crate::listeners::events::{Event, EventClass, Subkeys};
 use crate::write_path::Expiry;
 
 pub(crate) const EXPIRED: Event = Event::new(EventClass::HASH, "hexpired");
@@ -35,12 +35,19 @@ pub(super) struct HashChange<'h, 'c> {
     now: UnixMillis,
     changes: usize,
     has_replaced_expired: bool,
+    /// The fields for the events of the command: those that it has put, or else those that it has
+    /// changed in another way.
+    put: Subkeys,
+    changed: Subkeys,
+    /// The expired fields that it has replaced or removed.
+    expired: Subkeys,
 }
 
 impl<'h, 'c> HashChange<'h, 'c> {
     pub(super) fn new(hash: &'h mut Collection<'c>) -> Self {
         let now = hash.now();
-        Self { hash, now, changes: 0, has_replaced_expired: false }
+        let [put, changed, expired] = Default::default();
+        Self { hash, now, changes: 0, has_replaced_expired: false, put, changed, expired }
     }
 
     /// Whether a field with this expiry is gone.
@@ -91,9 +98,11 @@ impl<'h, 'c> HashChange<'h, 'c> {
             times::replace(self.hash, field, old, new).await?;
             added += usize::from(has_expired);
             self.has_replaced_expired |= has_expired;
+            self.expired.extend(self.hash.store().subkeys(has_expired.then_some(*field)));
             self.pace(done).await;
         }
         self.changes += fields.len();
+        self.put.extend(self.hash.store().subkeys(fields.iter().map(|(field, _)| *field)));
         Ok(added)
     }
 
@@ -110,7 +119,7 @@ impl<'h, 'c> HashChange<'h, 'c> {
         if new.is_some() {
             self.hash.note_addition();
         }
-        self.changes += 1;
+        self.count_change(field);
         times::replace(self.hash, field, old, new).await
     }
 
@@ -120,27 +129,35 @@ impl<'h, 'c> HashChange<'h, 'c> {
         if self.has_passed(old) || !FIELDS.remove(self.hash, field).await? {
             return Ok(false);
         }
-        self.changes += 1;
+        self.count_change(field);
         times::replace(self.hash, field, old, None).await?;
         Ok(true)
     }
 
     /// See [`Collection::pace`].
+    fn count_change(&mut self, field: &[u8]) {
+        self.changes += 1;
+        self.changed.extend(self.hash.store().subkeys([field]));
+    }
+
     pub(super) async fn pace(&self, fields_done: usize) {
         self.hash.pace(fields_done).await;
     }
 
     /// Writes the changes and sends these events, if there are changes.
-    pub(crate) async fn commit(self, events: &[&'static str]) -> Result<()> {
+    pub(crate) async fn commit(mut self, events: &[&'static str]) -> Result<()> {
         if !self.is_changed() {
             return Ok(());
         }
         let count = self.changes * REMOVED_PER_CHANGE;
-        if times::remove_expired(self.hash, self.now, count).await? || self.has_replaced_expired {
-            self.hash.notify(EXPIRED);
+        let has_removed =
+            times::remove_expired(self.hash, self.now, count, &mut self.expired).await?;
+        if has_removed || self.has_replaced_expired {
+            self.hash.notify_about(EXPIRED, self.expired);
         }
+        let fields = if self.put.is_empty() { self.changed } else { self.put };
         for name in events {
-            self.hash.notify(Event::new(EventClass::HASH, name));
+            self.hash.notify_about(Event::new(EventClass::HASH, name), fields.clone());
         }
         self.hash.commit().await
     }

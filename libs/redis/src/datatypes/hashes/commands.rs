@@ -18,7 +18,7 @@ use crate::concurrency::Boxed;
 use crate::db::{Db, VisitBytes};
 use crate::layout::element::Element;
 use crate::layout::value::Type;
-use crate::listeners::events::{Event, EventClass};
+use crate::listeners::events::{Event, EventClass, Subkeys};
 use crate::write_path::{Condition, ExpireConditions, Expiry};
 
 /// Every method fails with `WRONG_TYPE` for a key of another type, and with the engine's errors.
@@ -34,7 +34,8 @@ impl Db<'_> {
         }
         let added = put_all(&mut hash, fields).await?;
         if !fields.is_empty() {
-            commit(&mut hash, "hset").await?;
+            let names = hash.store().subkeys(fields.iter().map(|(field, _)| *field));
+            commit(&mut hash, "hset", names).await?;
         }
         Ok(added)
     }
@@ -54,7 +55,8 @@ impl Db<'_> {
             return Ok(false);
         }
         put_all(&mut hash, &[(field, value)]).await?;
-        commit(&mut hash, "hset").await?;
+        let names = hash.store().subkeys([field]);
+        commit(&mut hash, "hset", names).await?;
         Ok(true)
     }
 
@@ -90,12 +92,13 @@ impl Db<'_> {
     /// HDEL: returns how many of the fields existed.
     pub async fn hash_remove(&mut self, key: &[u8], fields: &[&[u8]]) -> Result<usize> {
         let mut hash = self.write_collection(key, Type::Hash).await?;
-        if has_field_expiries(&hash) {
+        // Only that way learns which of the fields existed.
+        if has_field_expiries(&hash) || hash.store().tells_of_subkeys() {
             return remove_expiring(&mut hash, fields).await;
         }
         let removed = FIELDS.remove_all(&mut hash, fields).await?;
         if removed > 0 {
-            commit(&mut hash, "hdel").await?;
+            commit(&mut hash, "hdel", Subkeys::new()).await?;
         }
         Ok(removed)
     }
@@ -321,11 +324,12 @@ impl Db<'_> {
         let events: &[&str] = match options.expiry {
             Expiry::At(at) if change.has_passed(Some(at)) && !existed => {
                 // There is nothing to write, but Redis tells of a key that comes and goes.
-                let [set, removed] =
-                    ["hset", "hdel"].map(|name| Event::new(EventClass::HASH, name));
-                for event in [Event::NEW, set, removed, Event::generic("del")] {
-                    hash.db().notify(event, key);
+                let names = hash.store().subkeys(fields.iter().map(|(field, _)| *field));
+                hash.db().notify(Event::NEW, key);
+                for name in ["hset", "hdel"] {
+                    hash.db().notify_about(Event::new(EventClass::HASH, name), key, names.clone());
                 }
+                hash.db().notify(Event::generic("del"), key);
                 return Ok(true);
             }
             Expiry::At(at) if change.has_passed(Some(at)) => {
@@ -438,7 +442,8 @@ async fn update<T: AsRef<[u8]> + Send + Sync>(
     }
     let value = compute(FIELDS.get(hash, field).await?)?;
     put_all(hash, &[(field, value.as_ref())]).await?;
-    commit(hash, event).await?;
+    let names = hash.store().subkeys([field]);
+    commit(hash, event, names).await?;
     Ok(value)
 }
 
@@ -481,8 +486,8 @@ fn remove_expiring<'a>(hash: &'a mut Collection<'_>, fields: &'a [&[u8]]) -> Box
     })
 }
 
-async fn commit(hash: &mut Collection<'_>, event: &'static str) -> Result<()> {
-    hash.notify(Event::new(EventClass::HASH, event));
+async fn commit(hash: &mut Collection<'_>, event: &'static str, fields: Subkeys) -> Result<()> {
+    hash.notify_about(Event::new(EventClass::HASH, event), fields);
     hash.commit().await
 }
 

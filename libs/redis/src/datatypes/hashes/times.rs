@@ -17,6 +17,7 @@ use ferrokit_protocol::refusal::Result;
 use crate::collection::sections::FIELDS;
 use crate::collection::{Collection, End, Tree};
 use crate::layout::element::Element;
+use crate::listeners::events::Subkeys;
 
 const BY_FIELD: Tree = Tree(1);
 const BY_TIME: Tree = Tree(2);
@@ -95,17 +96,18 @@ async fn count_expired(hash: &mut Collection<'_>, now: UnixMillis) -> Result<usi
 }
 
 /// Removes up to `count` expired fields, or the whole hash if it has no others. Returns whether
-/// there was one. Only the commit may follow.
+/// there was one, and adds them to `removed` if an observer wants them. Only the commit may follow.
 pub(crate) async fn remove_expired(
     hash: &mut Collection<'_>,
     now: UnixMillis,
     count: usize,
+    removed: &mut Subkeys,
 ) -> Result<bool> {
     let expired = count_expired(hash, now).await?;
     if expired == 0 {
         return Ok(false);
     }
-    if expired == FIELDS.len(hash) {
+    if expired == FIELDS.len(hash) && !hash.store().tells_of_subkeys() {
         hash.clear();
         return Ok(true);
     }
@@ -115,6 +117,7 @@ pub(crate) async fn remove_expired(
         BY_FIELD.remove(hash, field).await?;
         hash.pace(done).await;
     }
+    removed.extend(hash.store().subkeys(fields.iter().map(Vec::as_slice)));
     BY_TIME.remove_each(hash, 0..fields.len()).await?;
     find_deadline(hash).await?;
     Ok(true)

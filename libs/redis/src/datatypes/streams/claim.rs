@@ -89,17 +89,17 @@ impl Takeover {
         };
         let options = self.options;
         let now = self.consumer.seen_at;
-        if old.is_some_and(|old| old.delivery.idle_ms(now) < options.idle_ms_min) {
+        if old.is_some_and(|old| !old.is_idle_for(options.idle_ms_min, now)) {
             return Ok(());
         }
-        let old_count: u64 = old.map_or(1, |old| old.delivery.count);
-        let count = old_count.wrapping_add(u64::from(!options.is_uncounted));
+        let before = old.map_or(Delivery { id, delivered_at: now, count: 1 }, |old| old.delivery);
+        let count = if options.is_uncounted { before.count } else { before.next_count() };
         let delivery = Delivery {
             id,
             delivered_at: options.delivered_at.unwrap_or(now).min(now),
             count: options.delivery_count.unwrap_or(count),
         };
-        Pending { consumer: self.consumer.owner, delivery }.save(stream, self.group, old).await?;
+        Pending::new(self.consumer.owner, delivery).save(stream, self.group, old).await?;
         self.consumer.active_at = Some(now);
         self.claimed += 1;
         match self.parts {

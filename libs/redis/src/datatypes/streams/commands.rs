@@ -8,24 +8,28 @@ use smallvec::SmallVec;
 use super::claim::{AutoClaimed, ClaimOptions, ClaimedParts, Takeover};
 use super::directory::{Consumer, Group, Owner};
 use super::entries::{self, EntryRef, VisitEntries};
+use super::extras::Extras;
 use super::groups::{ConsumerName, GroupPosition, GroupRefusal, group_at};
 use super::info::{
-    ConsumerInfo, GroupInfo, PendingSummary, StreamDetails, StreamInfo, busy_consumers, consumers,
-    groups,
+    ConsumerInfo, GroupInfo, PendingSummary, StreamInfo, StreamReport, busy_consumers, consumers,
+    groups, info, report,
 };
-use super::pending::{self, Cursor, Delivery, Pending, PendingEntry, PendingFilter};
-use super::read::{GroupRead, ReadItem, ReadStart, VisitRead, deliver_again, deliver_new};
+use super::pending::{self, Cursor, Pending, PendingEntry, PendingFilter};
+use super::read::{
+    ClaimingRead, GroupRead, Idleness, ReadItem, ReadStart, VisitClaimingRead, VisitRead,
+    deliver_again, deliver_idle, deliver_new,
+};
 use super::references::{References, Removal, remove_ids};
 use super::release::{Recount, ReleaseOptions};
 use super::state::State;
 use super::trim::Trim;
-use super::{AddOptions, DIRECTORY, PENDING, check_max_deleted_id, commit, notify, too_small};
+use super::{
+    AddOptions, DIRECTORY, PENDING, check_max_deleted_id, commit, notify, queue, too_small,
+};
 use crate::collection::{Collection, Deque, End};
 use crate::db::Db;
 use crate::layout::stream_id::{NewId, StreamId};
 use crate::layout::value::Type;
-
-const NOBODY: &[u8] = b"";
 
 /// XAUTOCLAIM looks at this many pending entries for each one that it may return.
 const ATTEMPTS_PER_ENTRY: usize = 10;
@@ -50,25 +54,12 @@ impl Db<'_> {
         options: AddOptions,
         references: References,
     ) -> Result<Option<StreamId>> {
-        if fields.is_empty() {
-            return Err(Refusal::wrong_arity("xadd"));
-        }
-        if options.id == NewId::Exactly(StreamId::MIN) {
-            return Err(Refusal::text("ERR The ID specified in XADD must be greater than 0-0"));
-        }
+        check_addition(fields, options)?;
         let mut stream = self.write_collection(key, Type::Stream).await?;
         if options.only_if_present && !stream.exists() {
             return Ok(None);
         }
-        let mut state = State::of(&stream)?;
-        let id = options.id.after(state.last_id, stream.timestamp().0)?;
-        entries::append(&mut stream, &mut state, id, fields).await?;
-        stream.note_addition();
-        notify(&mut stream, "xadd");
-        if let Some(trim) = options.trim {
-            trim.apply_with(&mut stream, &mut state, references).await?;
-        }
-        state.save(&mut stream);
+        let id = add_entry(&mut stream, fields, options, references).await?;
         stream.commit().await?;
         Ok(Some(id))
     }
@@ -205,7 +196,6 @@ impl Db<'_> {
     ) -> Result<usize> {
         let mut stream = self.write_collection(key, Type::Stream).await?;
         let group = GroupRefusal::Claiming.require(&mut stream, key, group).await?.owner;
-        let mut nobody = Consumer::find(&mut stream, group, NOBODY).await?.map(|it| it.owner);
         let mut released = 0;
         for (done, &id) in ids.iter().enumerate() {
             stream.pace(done).await;
@@ -215,26 +205,16 @@ impl Db<'_> {
                 None if options.is_forced && entries::find(&mut stream, id).await?.is_some() => 0,
                 None => continue,
             };
-            let consumer = match nobody {
-                Some(owner) => owner,
-                None => {
-                    let owner = Consumer::register(&mut stream, NOBODY).await?;
-                    let consumer = Consumer { owner, seen_at: 0, active_at: None };
-                    consumer.save(&mut stream, group, NOBODY).await?;
-                    *nobody.insert(owner)
-                }
-            };
             let count = match options.recount {
                 Recount::Decrement => old_count.saturating_sub(1),
                 Recount::Keep => old_count,
                 Recount::Set(count) => count,
             };
-            let delivery = Delivery { id, delivered_at: 0, count };
-            Pending { consumer, delivery }.save(&mut stream, group, old).await?;
+            Pending::released(id, count).save(&mut stream, group, old).await?;
             released += 1;
         }
         if released > 0 {
-            stream.without_waking().commit().await?;
+            commit_pending(&mut stream).await?;
         }
         Ok(released)
     }
@@ -298,8 +278,24 @@ impl Db<'_> {
         read: GroupRead<'_>,
         visit: &mut VisitRead<'_>,
     ) -> Result<usize> {
+        let mut pass = |item: ReadItem<'_>, _| visit(item);
+        let read = self.stream_read_group_claiming(keys, after, (read, None), &mut pass).await?;
+        Ok(read.streams)
+    }
+
+    /// Like [`stream_read_group`](Self::stream_read_group). If a time is given, `>` first claims the
+    /// pending entries that have been idle for so many milliseconds, the longest idle first.
+    ///
+    /// The first such call on a stream sorts all its pending entries by time.
+    pub async fn stream_read_group_claiming(
+        &mut self,
+        keys: &[&[u8]],
+        after: &[Option<StreamId>],
+        (read, idle_ms_min): (GroupRead<'_>, Option<u64>),
+        visit: &mut VisitClaimingRead<'_>,
+    ) -> Result<ClaimingRead> {
         let mut scope = self.begin_if_several(keys).await;
-        let mut answered = 0;
+        let mut outcome = ClaimingRead::default();
         let mut db = self.within(&mut scope);
         if keys.len() > 1 {
             // A transaction of the caller would keep the deliveries that precede a refusal.
@@ -311,21 +307,32 @@ impl Db<'_> {
         for (&key, &after) in keys.iter().zip(after) {
             let mut stream = db.write_collection_counted(key, Type::Stream).await?;
             let group = GroupRefusal::Reading.require(&mut stream, key, read.name.group).await?;
-            let entries = match after {
-                Some(after) => deliver_again(&mut stream, group, after, read, visit).await?,
-                None => deliver_new(&mut stream, group, read, visit).await?,
+            let mut entries = 0;
+            let idle_ms_min = idle_ms_min.filter(|_| after.is_none());
+            if let Some(idle_ms_min) = idle_ms_min {
+                let claiming = deliver_idle(&mut stream, group, (read, idle_ms_min), visit);
+                let (claimed, next_at) = Box::pin(claiming).await?;
+                entries = claimed;
+                outcome.next_claim_at = outcome.next_claim_at.into_iter().chain(next_at).min();
+            }
+            let read = GroupRead { count: read.count - entries, ..read };
+            let mut pass =
+                |item: ReadItem<'_>| visit(item, idle_ms_min.map(|_| Idleness::default()));
+            entries += match after {
+                Some(after) => deliver_again(&mut stream, group, after, read, &mut pass).await?,
+                None => deliver_new(&mut stream, group, read, &mut pass).await?,
             };
             stream.without_waking().commit().await?;
             if entries > 0 || after.is_some() {
-                visit(ReadItem::EndOfStream { key, entries });
-                answered += 1;
+                visit(ReadItem::EndOfStream { key, entries }, None);
+                outcome.streams += 1;
             }
         }
         if let [key] = keys {
             db.looked_up(key, true);
         }
         self.commit(scope).await?;
-        Ok(answered)
+        Ok(outcome)
     }
 }
 
@@ -384,6 +391,8 @@ impl Db<'_> {
             stream.pace(done).await;
         }
         found.owner.clear(&mut stream).await?;
+        let queued = queue::ranks(&mut stream, found.owner).await?;
+        PENDING.remove_range(&mut stream, queued).await?;
         DIRECTORY.remove(&mut stream, &Owner::STREAM.key(group)).await?;
         commit(&mut stream, "xgroup-destroy").await?;
         Ok(true)
@@ -490,7 +499,7 @@ impl Db<'_> {
             stream.pace(done).await;
         }
         takeover.consumer.save(&mut stream, takeover.group, name.consumer).await?;
-        stream.without_waking().commit().await?;
+        commit_pending(&mut stream).await?;
         Ok(takeover.claimed)
     }
 
@@ -541,22 +550,12 @@ impl Db<'_> {
 impl Db<'_> {
     /// XINFO STREAM. `full` asks for FULL, with at most this many entries in each list.
     pub async fn stream_info(&mut self, key: &[u8], full: Option<usize>) -> Result<StreamInfo> {
-        let mut stream = self.read_collection(key, Type::Stream).await?;
-        let State { nodes, first_id, last_id, max_deleted_id, entries_added, .. } =
-            State::of_present(&stream)?;
-        let details = match full {
-            Some(count) => StreamDetails::Full {
-                entries: entries::copy(&mut stream, End::Front, count).await?,
-                groups: groups(&mut stream, full).await?,
-            },
-            None => StreamDetails::Brief {
-                group_count: Owner::STREAM.ranks(&mut stream, DIRECTORY).await?.len(),
-                first_entry: entries::copy(&mut stream, End::Front, 1).await?.pop(),
-                last_entry: entries::copy(&mut stream, End::Back, 1).await?.pop(),
-            },
-        };
-        let len = Deque::len(&stream);
-        Ok(StreamInfo { len, nodes, first_id, last_id, max_deleted_id, entries_added, details })
+        info(&mut self.read_collection(key, Type::Stream).await?, full).await
+    }
+
+    /// Like [`stream_info`](Self::stream_info), with producers and released entries.
+    pub async fn stream_report(&mut self, key: &[u8], full: Option<usize>) -> Result<StreamReport> {
+        report(&mut self.read_collection(key, Type::Stream).await?, full).await
     }
 
     /// XINFO GROUPS.
@@ -614,4 +613,42 @@ impl Db<'_> {
         let Some(owner) = owner else { return Ok(Vec::new()) };
         pending::list(&mut stream, group, owner, filter).await
     }
+}
+
+pub(super) fn check_addition(fields: &[(&[u8], &[u8])], options: AddOptions) -> Result<()> {
+    if fields.is_empty() {
+        return Err(Refusal::wrong_arity("xadd"));
+    }
+    if options.id == NewId::Exactly(StreamId::MIN) {
+        return Err(Refusal::text("ERR The ID specified in XADD must be greater than 0-0"));
+    }
+    Ok(())
+}
+
+/// Appends an entry and trims the stream.
+#[inline]
+pub(super) async fn add_entry(
+    stream: &mut Collection<'_>,
+    fields: &[(&[u8], &[u8])],
+    options: AddOptions,
+    references: References,
+) -> Result<StreamId> {
+    let mut state = State::of(stream)?;
+    let id = options.id.after(state.last_id, stream.timestamp().0)?;
+    entries::append(stream, &mut state, id, fields).await?;
+    stream.note_addition();
+    notify(stream, "xadd");
+    if let Some(trim) = options.trim {
+        trim.apply_with(stream, &mut state, references).await?;
+    }
+    state.save(stream);
+    Ok(id)
+}
+
+/// Commits changes of pending entries. They can serve a waiter only if that may claim.
+async fn commit_pending(stream: &mut Collection<'_>) -> Result<()> {
+    if !Extras::of(stream).queues_all {
+        stream.without_waking();
+    }
+    stream.commit().await
 }

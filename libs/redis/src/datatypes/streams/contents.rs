@@ -1,16 +1,20 @@
 //! [`StreamContents`]: a whole stream in memory, for DUMP and RESTORE.
 
+use std::collections::BTreeMap;
+
 use ferrokit_protocol::refusal::Result;
 
 use super::directory::{Consumer, Group, Owner};
 use super::entries::{self, StreamEntry};
+use super::idempotence::Idempotence;
 use super::info::{self, ConsumerInfo};
-use super::pending::{Delivery, Pending};
+use super::pending::{self, Delivery, Pending};
 use super::state::State;
 use crate::collection::{Collection, End};
 use crate::layout::stream_id::StreamId;
 
-/// All that a stream holds.
+/// All that a stream holds, except what it remembers of idempotent producers. The entries that XNACK
+/// has released belong to a consumer with the empty name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct StreamContents {
     /// The entries, with strictly ascending ids.
@@ -51,8 +55,46 @@ pub struct ConsumerContents {
     pub pending: Vec<Delivery>,
 }
 
+/// What a stream has beyond those of Redis 7.
+#[derive(Default)]
+pub(crate) struct Additions {
+    /// The released entries of each group that has some, in the order of their release.
+    pub(crate) released: BTreeMap<Vec<u8>, Vec<Delivery>>,
+    pub(crate) idempotence: Option<Idempotence>,
+}
+
+impl Additions {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.released.is_empty() && self.idempotence.is_none()
+    }
+
+    /// Gives the released entries of each group to a consumer with the empty name.
+    pub(crate) fn fold_into(mut self, mut contents: StreamContents) -> StreamContents {
+        for group in &mut contents.groups {
+            let Some(released) = self.released.remove(&group.name) else { continue };
+            if group.consumers.first().is_none_or(|first| !first.name.is_empty()) {
+                group.consumers.insert(0, ConsumerContents::default());
+            }
+            let pending = &mut group.consumers[0].pending;
+            pending.extend(released);
+            pending.sort_unstable_by_key(|delivery| delivery.id);
+        }
+        contents
+    }
+}
+
 /// Reads a whole stream. Names and ids ascend.
 pub(crate) async fn export(stream: &mut Collection<'_>) -> Result<StreamContents> {
+    let (contents, additions) = export_whole(stream).await?;
+    Ok(additions.fold_into(contents))
+}
+
+/// Like [`export`], but the released entries are among the additions.
+pub(crate) async fn export_whole(
+    stream: &mut Collection<'_>,
+) -> Result<(StreamContents, Additions)> {
+    let idempotence = Idempotence::export(stream).await?;
+    let mut additions = Additions { idempotence, ..Additions::default() };
     let mut groups = Vec::new();
     for (name, Group { owner, last_id, entries_read }) in Group::all(stream).await? {
         let mut consumers = Vec::new();
@@ -60,16 +102,24 @@ pub(crate) async fn export(stream: &mut Collection<'_>) -> Result<StreamContents
             let ConsumerInfo { name, seen_at, active_at, pending, .. } = consumer;
             consumers.push(ConsumerContents { name, seen_at, active_at, pending });
         }
+        let released = pending::released(stream, owner).await?;
+        if !released.is_empty() {
+            additions.released.insert(name.clone(), released);
+        }
         groups.push(GroupContents { name, last_id, entries_read, consumers });
         stream.pace(groups.len()).await;
     }
     let State { last_id, max_deleted_id, entries_added, .. } = State::of(stream)?;
     let entries = entries::copy(stream, End::Front, usize::MAX).await?;
-    Ok(StreamContents { entries, last_id, max_deleted_id, entries_added, groups })
+    Ok((StreamContents { entries, last_id, max_deleted_id, entries_added, groups }, additions))
 }
 
 /// Fills an empty collection.
-pub(crate) async fn import(stream: &mut Collection<'_>, contents: &StreamContents) -> Result<()> {
+pub(crate) async fn import(
+    stream: &mut Collection<'_>,
+    contents: &StreamContents,
+    additions: &Additions,
+) -> Result<()> {
     let mut state = State::default();
     let mut fields = Vec::<(&[u8], &[u8])>::new();
     for (done, entry) in contents.entries.iter().enumerate() {
@@ -81,22 +131,34 @@ pub(crate) async fn import(stream: &mut Collection<'_>, contents: &StreamContent
     let StreamContents { last_id, max_deleted_id, entries_added, .. } = *contents;
     State { last_id, max_deleted_id, entries_added, ..state }.save(stream);
     for (done, group) in contents.groups.iter().enumerate() {
-        import_group(stream, group).await?;
+        let released = additions.released.get(&group.name).map(Vec::as_slice);
+        import_group(stream, group, released.unwrap_or_default()).await?;
         stream.pace(done).await;
+    }
+    if let Some(idempotence) = &additions.idempotence {
+        idempotence.import(stream).await?;
     }
     Ok(())
 }
 
-async fn import_group(stream: &mut Collection<'_>, contents: &GroupContents) -> Result<()> {
+async fn import_group(
+    stream: &mut Collection<'_>,
+    contents: &GroupContents,
+    released: &[Delivery],
+) -> Result<()> {
     let GroupContents { last_id, entries_read, .. } = *contents;
     let group = Owner::allocate(stream)?;
     Group { owner: group, last_id, entries_read }.save(stream, &contents.name).await?;
+    for (done, delivery) in released.iter().enumerate() {
+        Pending::released(delivery.id, delivery.count).save(stream, group, None).await?;
+        stream.pace(done).await;
+    }
     for (done, consumer) in contents.consumers.iter().enumerate() {
         let ConsumerContents { seen_at, active_at, .. } = *consumer;
         let owner = Consumer::register(stream, &consumer.name).await?;
         Consumer { owner, seen_at, active_at }.save(stream, group, &consumer.name).await?;
         for (done, &delivery) in consumer.pending.iter().enumerate() {
-            Pending { consumer: owner, delivery }.save(stream, group, None).await?;
+            Pending::new(owner, delivery).save(stream, group, None).await?;
             stream.pace(done).await;
         }
         stream.pace(done).await;

@@ -33,7 +33,7 @@ pub(super) type Bytes = SmallVec<[u8; 64]>;
 pub(super) struct Owner(pub(super) u64);
 
 impl Owner {
-    /// Owns the groups.
+    /// Owns the groups, and the pending entries that are released.
     pub(super) const STREAM: Self = Self(0);
 
     /// Takes the next number. This saves the [`State`], and so creates an absent stream.
@@ -57,13 +57,7 @@ impl Owner {
         stream: &mut Collection<'_>,
         tree: Tree,
     ) -> Result<Range<usize>> {
-        let mut key = self.key(&[]);
-        let (start, _) = tree.rank(stream, &key).await?;
-        if let Some(last) = key.last_mut() {
-            // The last byte of a number is below 128.
-            *last += 1;
-        }
-        Ok(start..tree.rank(stream, &key).await?.0)
+        ranks_of_prefix(stream, tree, self.key(&[])).await
     }
 
     /// Removes this owner's keys from both trees.
@@ -198,6 +192,20 @@ impl Consumer {
         let mut next = || leb128::take(&mut value);
         Some(Self { owner: Owner(next()?), seen_at: next()?, active_at: next() })
     }
+}
+
+/// Returns the ranks of the keys that begin with a prefix. Its last byte is below 255, as that of a
+/// number is.
+pub(super) async fn ranks_of_prefix(
+    stream: &mut Collection<'_>,
+    tree: Tree,
+    mut prefix: Bytes,
+) -> Result<Range<usize>> {
+    let (start, _) = tree.rank(stream, &prefix).await?;
+    if let Some(last) = prefix.last_mut() {
+        *last += 1;
+    }
+    Ok(start..tree.rank(stream, &prefix).await?.0)
 }
 
 /// Encodes numbers, of which the last may be missing.

@@ -23,7 +23,8 @@ pub struct ConsumerName<'a> {
 pub struct GroupPosition {
     /// The group gets the entries after this id. `None` is the stream's last id, `$`.
     pub last_id: Option<StreamId>,
-    /// How many entries the stream has had up to there, if that is known.
+    /// How many entries the stream has had up to there, if that is known. It is lowered to the
+    /// number of all entries that were ever added.
     pub entries_read: Option<u64>,
 }
 
@@ -74,8 +75,10 @@ pub(super) fn group_at(
     owner: Owner,
     position: GroupPosition,
 ) -> Result<Group> {
-    let last_id = position.last_id.unwrap_or(State::of(stream)?.last_id);
-    Ok(Group { owner, last_id, entries_read: position.entries_read })
+    let state = State::of(stream)?;
+    let last_id = position.last_id.unwrap_or(state.last_id);
+    let entries_read = position.entries_read.map(|read| read.min(state.entries_added));
+    Ok(Group { owner, last_id, entries_read })
 }
 
 /// A name as the errors of Redis show it.

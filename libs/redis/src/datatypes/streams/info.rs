@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use ferrokit_protocol::refusal::Result;
 
 use super::directory::{Consumer, ELEMENTS_PER_SEARCH, Group, Owner};
-use super::entries::StreamEntry;
+use super::entries::{self, StreamEntry};
+use super::idempotence::ProducerInfo;
 use super::pending::{self, Delivery, PendingEntry, PendingFilter};
 use super::state::State;
-use super::{DIRECTORY, PENDING};
-use crate::collection::{Collection, Deque};
+use super::{DIRECTORY, PENDING, queue};
+use crate::collection::{Collection, Deque, End};
 use crate::layout::stream_id::StreamId;
 
 /// What XINFO STREAM tells.
@@ -29,6 +30,18 @@ pub struct StreamInfo {
     pub entries_added: u64,
     /// Entries and groups.
     pub details: StreamDetails,
+}
+
+/// A [`StreamInfo`], with what Redis 8 has added to XINFO STREAM.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StreamReport {
+    /// Entries and groups.
+    pub info: StreamInfo,
+    /// The idempotent producers.
+    pub producers: ProducerInfo,
+    /// The number of released entries of each group, only with [`StreamDetails::Full`].
+    pub released_counts: Vec<usize>,
 }
 
 /// The part of a [`StreamInfo`] that depends on FULL.
@@ -99,6 +112,39 @@ pub struct PendingSummary {
     pub last_id: StreamId,
     /// The consumers that have some.
     pub consumers: Vec<ConsumerInfo>,
+}
+
+pub(super) async fn info(stream: &mut Collection<'_>, full: Option<usize>) -> Result<StreamInfo> {
+    let State { nodes, first_id, last_id, max_deleted_id, entries_added, .. } =
+        State::of_present(stream)?;
+    let details = match full {
+        Some(count) => StreamDetails::Full {
+            entries: entries::copy(stream, End::Front, count).await?,
+            groups: groups(stream, full).await?,
+        },
+        None => StreamDetails::Brief {
+            group_count: Owner::STREAM.ranks(stream, DIRECTORY).await?.len(),
+            first_entry: entries::copy(stream, End::Front, 1).await?.pop(),
+            last_entry: entries::copy(stream, End::Back, 1).await?.pop(),
+        },
+    };
+    let len = Deque::len(stream);
+    Ok(StreamInfo { len, nodes, first_id, last_id, max_deleted_id, entries_added, details })
+}
+
+pub(super) async fn report(
+    stream: &mut Collection<'_>,
+    full: Option<usize>,
+) -> Result<StreamReport> {
+    let info = info(stream, full).await?;
+    let mut released_counts = Vec::new();
+    if full.is_some() {
+        for (_, group) in Group::all(stream).await? {
+            released_counts.push(queue::released_ranks(stream, group.owner).await?.len());
+            stream.pace(released_counts.len()).await;
+        }
+    }
+    Ok(StreamReport { info, producers: ProducerInfo::of(stream).await?, released_counts })
 }
 
 pub(super) async fn groups(

@@ -3,9 +3,10 @@
 //! | sections | content | module |
 //! |---|---|---|
 //! | 0 to 2 | a deque of the entries, by id | `entries` |
-//! | 3 | a note with ids and counters, which keeps an empty stream in existence | `state` |
+//! | 3 | a note with ids and counters, which keeps an empty stream in existence | `state`, `extras` |
 //! | 4 | a tree of the groups and their consumers | `directory` |
 //! | 5 | a tree of the pending entries, by group and by consumer | `pending` |
+//! | 5 | in the same tree: their order for claims, and the messages of producers | `queue`, `idempotence` |
 //!
 //! Every method fails with `WRONG_TYPE` for a key of another type, and with the engine's errors.
 //! Times are Unix milliseconds.
@@ -15,10 +16,14 @@ mod commands;
 mod contents;
 mod directory;
 mod entries;
+mod extras;
 mod groups;
+pub(crate) mod idempotence;
 mod info;
 mod node;
 mod pending;
+mod producer_commands;
+mod queue;
 mod read;
 mod references;
 mod release;
@@ -29,13 +34,18 @@ mod trim;
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 pub use self::claim::{AutoClaimed, ClaimOptions, ClaimedParts};
+pub(crate) use self::contents::{Additions, export, export_whole, import};
 pub use self::contents::{ConsumerContents, GroupContents, StreamContents};
-pub(crate) use self::contents::{export, import};
 pub use self::entries::{EntryRef, StreamEntry, VisitEntries};
 pub use self::groups::{ConsumerName, GroupPosition, GroupRefusal};
-pub use self::info::{ConsumerInfo, GroupInfo, PendingSummary, StreamDetails, StreamInfo};
+pub use self::idempotence::{Message, ProducerInfo, Retention};
+pub use self::info::{
+    ConsumerInfo, GroupInfo, PendingSummary, StreamDetails, StreamInfo, StreamReport,
+};
 pub use self::pending::{Delivery, PendingEntry, PendingFilter};
-pub use self::read::{GroupRead, ReadItem, ReadStart, VisitRead};
+pub use self::read::{
+    ClaimingRead, GroupRead, Idleness, ReadItem, ReadStart, VisitClaimingRead, VisitRead,
+};
 pub use self::references::{References, Removal};
 pub use self::release::{Recount, ReleaseOptions};
 pub use self::trim::{Threshold, Trim};

@@ -1,9 +1,10 @@
 //! The pending entries of a stream: those that were delivered and are not yet acknowledged.
 //!
-//! Each has two keys in one tree.
+//! Each has two keys in one tree, and may have one in the [queue] of its group. A released entry
+//! has the consumer 0, and lacks the second key.
 //!
 //! ```text
-//! group id     -> consumer delivered_at count        numbers are unsigned LEB128
+//! group id     -> consumer delivered_at count [place]        numbers are unsigned LEB128
 //! consumer id  -> nothing
 //! ```
 
@@ -15,8 +16,8 @@ use std::sync::Arc;
 use ferrokit_primitives::leb128;
 use ferrokit_protocol::refusal::Result;
 
-use super::PENDING;
 use super::directory::{Consumer, ELEMENTS_PER_SEARCH, Owner, collect, encode};
+use super::{PENDING, queue};
 use crate::collection::Collection;
 use crate::layout::stream_id::StreamId;
 
@@ -39,6 +40,11 @@ impl Delivery {
     pub fn idle_ms(self, now: u64) -> u64 {
         now.saturating_sub(self.delivered_at)
     }
+
+    /// The count after one more delivery. That of `XNACK ... FATAL` stays.
+    pub(super) fn next_count(self) -> u64 {
+        if self.count == i64::MAX.cast_unsigned() { self.count } else { self.count.wrapping_add(1) }
+    }
 }
 
 /// A pending entry with its consumer.
@@ -48,6 +54,13 @@ pub struct PendingEntry {
     pub consumer: Arc<[u8]>,
     /// The last delivery.
     pub delivery: Delivery,
+}
+
+impl PendingEntry {
+    /// Whether XNACK has released it, so that no consumer has it.
+    pub fn is_released(&self) -> bool {
+        self.consumer.is_empty() && self.delivery.delivered_at == 0
+    }
 }
 
 /// Which pending entries XPENDING returns.
@@ -73,9 +86,28 @@ impl PendingFilter {
 pub(super) struct Pending {
     pub(super) consumer: Owner,
     pub(super) delivery: Delivery,
+    /// Orders the entries of a queue that have the same time. 0 if the entry has got none.
+    pub(super) place: u64,
 }
 
 impl Pending {
+    pub(super) fn new(consumer: Owner, delivery: Delivery) -> Self {
+        Self { consumer, delivery, place: 0 }
+    }
+
+    pub(super) fn released(id: StreamId, count: u64) -> Self {
+        Self::new(Owner::STREAM, Delivery { id, delivered_at: 0, count })
+    }
+
+    pub(super) fn is_released(self) -> bool {
+        self.consumer == Owner::STREAM
+    }
+
+    /// Whether it was delivered at least so long ago. A released entry always was.
+    pub(super) fn is_idle_for(self, idle_ms_min: u64, now: u64) -> bool {
+        self.is_released() || self.delivery.idle_ms(now) >= idle_ms_min
+    }
+
     pub(super) async fn find(
         stream: &mut Collection<'_>,
         group: Owner,
@@ -93,22 +125,37 @@ impl Pending {
         group: Owner,
         old: Option<Self>,
     ) -> Result<()> {
+        if let Some(old) = old.filter(|old| queue::holds(stream, *old)) {
+            Box::pin(queue::remove(stream, group, old)).await?;
+        }
+        let place = match queue::holds(stream, self) {
+            true => Some(Box::pin(queue::add(stream, group, self)).await?),
+            false => None,
+        };
         let Delivery { id, delivered_at, count } = self.delivery;
         let id = id.key();
-        let value = encode(&[self.consumer.0, delivered_at, count], None);
+        let value = encode(&[self.consumer.0, delivered_at, count], place);
         PENDING.put(stream, &group.key(&id), &value).await?;
-        if let Some(old) = old {
-            if old.consumer == self.consumer {
-                return Ok(());
-            }
+        if old.is_some_and(|old| old.consumer == self.consumer) {
+            return Ok(());
+        }
+        if let Some(old) = old.filter(|old| !old.is_released()) {
             PENDING.remove(stream, &old.consumer.key(&id)).await?;
         }
-        PENDING.put(stream, &self.consumer.key(&id), &[]).await.map(drop)
+        if !self.is_released() {
+            PENDING.put(stream, &self.consumer.key(&id), &[]).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn remove(self, stream: &mut Collection<'_>, group: Owner) -> Result<()> {
-        for owner in [group, self.consumer] {
-            PENDING.remove(stream, &owner.key(&self.delivery.id.key())).await?;
+        if queue::holds(stream, self) {
+            Box::pin(queue::remove(stream, group, self)).await?;
+        }
+        let id = self.delivery.id.key();
+        PENDING.remove(stream, &group.key(&id)).await?;
+        if !self.is_released() {
+            PENDING.remove(stream, &self.consumer.key(&id)).await?;
         }
         Ok(())
     }
@@ -122,6 +169,7 @@ impl Pending {
                 delivered_at: next()?,
                 count: next()?,
             },
+            place: next().unwrap_or(0),
         })
     }
 }
@@ -185,12 +233,12 @@ pub(super) async fn list(
     let mut cursor = Cursor::new(group, owner, *filter.ids.start());
     let now = stream.timestamp().0;
     let mut found = Vec::new();
-    let mut names = HashMap::<Owner, Arc<[u8]>>::new();
+    let mut names = HashMap::<Owner, Arc<[u8]>>::from([(Owner::STREAM, Arc::default())]);
     while found.len() < filter.count
-        && let Some(Pending { consumer, delivery }) = cursor.next(stream).await?
+        && let Some(pending @ Pending { consumer, delivery, .. }) = cursor.next(stream).await?
         && filter.ids.contains(&delivery.id)
     {
-        if delivery.idle_ms(now) >= filter.idle_ms_min {
+        if pending.is_idle_for(filter.idle_ms_min, now) {
             let name = match names.entry(consumer) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(place) => place.insert(Consumer::name_of(stream, consumer).await?),
@@ -215,6 +263,7 @@ pub(super) async fn count_by_consumer(
     let owners = collect(stream, PENDING, ranks, |mut it| leb128::take(&mut it.value).map(Owner));
     let mut counts = BTreeMap::<Owner, usize>::new();
     owners.await?.into_iter().for_each(|owner| *counts.entry(owner).or_default() += 1);
+    counts.remove(&Owner::STREAM);
     Ok(Some(counts))
 }
 
@@ -227,4 +276,14 @@ pub(super) async fn deliveries(
 ) -> Result<Vec<Delivery>> {
     let found = list(stream, group, consumer, PendingFilter::first(count)).await?;
     Ok(found.into_iter().map(|entry| entry.delivery).collect())
+}
+
+/// Returns the released entries of a group, in the order of their release.
+pub(super) async fn released(stream: &mut Collection<'_>, group: Owner) -> Result<Vec<Delivery>> {
+    let mut all = Vec::new();
+    for rank in queue::released_ranks(stream, group).await? {
+        all.push(queue::at(stream, group, rank).await?.delivery);
+        stream.pace(all.len()).await;
+    }
+    Ok(all)
 }

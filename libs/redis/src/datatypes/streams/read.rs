@@ -7,6 +7,7 @@ use super::directory::{Consumer, Group};
 use super::entries::{self, EntryRef};
 use super::groups::ConsumerName;
 use super::pending::{Cursor, Delivery, Pending};
+use super::queue;
 use super::state::State;
 use crate::collection::{Collection, Deque, End};
 use crate::layout::stream_id::StreamId;
@@ -29,6 +30,29 @@ pub enum ReadItem<'a> {
 
 /// Receives the answer to a read.
 pub type VisitRead<'a> = dyn FnMut(ReadItem<'_>) + Send + 'a;
+
+/// What `XREADGROUP ... CLAIM` tells about an entry. Both are 0 for a new one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct Idleness {
+    /// The time since its last delivery.
+    pub idle_ms: u64,
+    /// How often it was delivered before.
+    pub deliveries: u64,
+}
+
+/// Receives the answer to a read that may claim. The entries for `>` come with their idleness.
+pub type VisitClaimingRead<'a> = dyn FnMut(ReadItem<'_>, Option<Idleness>) + Send + 'a;
+
+/// The result of `XREADGROUP ... CLAIM`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct ClaimingRead {
+    /// How many streams are part of the answer.
+    pub streams: usize,
+    /// From when on a further pending entry can be claimed, if there is one.
+    pub next_claim_at: Option<u64>,
+}
 
 /// Where XREAD begins in a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +101,46 @@ pub struct GroupRead<'a> {
     pub is_retry: bool,
 }
 
+/// Delivers the entries that have been pending longest. Returns how many, and when the next is due.
+pub(super) async fn deliver_idle(
+    stream: &mut Collection<'_>,
+    group: Group,
+    (read, idle_ms_min): (GroupRead<'_>, u64),
+    visit: &mut VisitClaimingRead<'_>,
+) -> Result<(usize, Option<u64>)> {
+    queue::include_all(stream).await?;
+    let now = stream.timestamp().0;
+    let mut next_claim_at = None;
+    let mut found = Vec::new();
+    for rank in queue::ranks(stream, group.owner).await? {
+        let old = queue::at(stream, group.owner, rank).await?;
+        if found.len() == read.count || old.delivery.idle_ms(now) < idle_ms_min {
+            next_claim_at = Some(old.delivery.delivered_at.saturating_add(idle_ms_min));
+            break;
+        }
+        // As in Redis, an entry that the stream no longer has stays pending.
+        found.extend(entries::find(stream, old.delivery.id).await?.map(|ranks| (old, ranks)));
+        stream.pace(rank).await;
+    }
+    let claimed = found.len();
+    if claimed == 0 {
+        return Ok((0, next_claim_at));
+    }
+    let consumer = Consumer::seen_now(stream, group.owner, read.name.consumer).await?;
+    for (done, (old, ranks)) in found.into_iter().enumerate() {
+        let Delivery { id, count, .. } = old.delivery;
+        let idleness = Idleness { idle_ms: old.delivery.idle_ms(now), deliveries: count };
+        let mut pass = |entry: EntryRef<'_>| visit(ReadItem::Entry(entry), Some(idleness));
+        entries::visit_ranks(stream, ranks, End::Front, &mut pass).await?;
+        let delivery = Delivery { id, delivered_at: now, count: old.delivery.next_count() };
+        Pending::new(consumer.owner, delivery).save(stream, group.owner, Some(old)).await?;
+        stream.pace(done).await;
+    }
+    let consumer = Consumer { active_at: Some(consumer.seen_at), ..consumer };
+    consumer.save(stream, group.owner, read.name.consumer).await?;
+    Ok((claimed, next_claim_at))
+}
+
 pub(super) async fn deliver_new(
     stream: &mut Collection<'_>,
     mut group: Group,
@@ -106,7 +170,7 @@ pub(super) async fn deliver_new(
         // The entry may be pending already, after XGROUP SETID or a forced XCLAIM.
         let old = Pending::find(stream, group.owner, id).await?;
         let delivery = Delivery { id, delivered_at: consumer.seen_at, count: 1 };
-        Pending { consumer: consumer.owner, delivery }.save(stream, group.owner, old).await?;
+        Pending::new(consumer.owner, delivery).save(stream, group.owner, old).await?;
         consumer.active_at = Some(consumer.seen_at);
         stream.pace(done).await;
     }
@@ -131,7 +195,7 @@ pub(super) async fn deliver_again(
     {
         delivered += 1;
         let id = old.delivery.id;
-        let count = old.delivery.count.wrapping_add(1);
+        let count = old.delivery.next_count();
         let Some(ranks) = entries::find(stream, id).await? else {
             visit(ReadItem::Deleted(id));
             continue;

@@ -1,6 +1,7 @@
 //! XNACK: pending entries are released, so that any consumer can claim them at once.
 //!
-//! A released entry belongs to the consumer with the empty name, and was delivered at time 0.
+//! A released entry belongs to no consumer, and was delivered at time 0. Listings give it the empty
+//! name.
 
 /// What a release does to an entry's number of deliveries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

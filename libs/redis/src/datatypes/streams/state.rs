@@ -6,12 +6,14 @@
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::STATE;
+use super::extras::EXTRAS_BYTES;
 use super::node::LastNode;
 use super::trim::Run;
 use crate::collection::Collection;
 use crate::layout::stream_id::StreamId;
 
 const WORDS: usize = 18;
+pub(super) const STATE_BYTES: usize = WORDS * 8;
 
 /// The note of a stream. The counts of entries wrap around, because a client can set them.
 #[derive(Debug, Clone, Default)]
@@ -37,7 +39,7 @@ impl State {
     pub(super) fn of(stream: &Collection<'_>) -> Result<Self> {
         let note = stream.note(STATE);
         let mut state = Self::default();
-        if !note.is_empty() && note.len() != WORDS * 8 {
+        if ![0, STATE_BYTES, STATE_BYTES + EXTRAS_BYTES].contains(&note.len()) {
             return Err(stream.damaged());
         }
         for (word, bytes) in state.words().into_iter().zip(note.as_chunks::<8>().0) {
@@ -51,7 +53,12 @@ impl State {
     }
 
     pub(super) fn save(mut self, stream: &mut Collection<'_>) {
-        stream.set_note(STATE, self.words().map(|word| word.to_le_bytes()).as_flattened());
+        let range = 0..stream.note(STATE).len().min(STATE_BYTES);
+        stream.splice_note(
+            STATE,
+            range,
+            self.words().map(|word| word.to_le_bytes()).as_flattened(),
+        );
     }
 
     fn words(&mut self) -> [&mut u64; WORDS] {

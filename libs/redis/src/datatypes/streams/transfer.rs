@@ -7,13 +7,10 @@ use super::PENDING;
 use super::contents::{ConsumerContents, GroupContents};
 use super::directory::{Consumer, Group, Owner};
 use super::entries::{self, StreamEntry, VisitEntries};
-use super::pending::{Cursor, Delivery, Pending};
+use super::pending::{self, Cursor, Delivery, Pending};
 use super::state::State;
 use crate::collection::{Collection, Deque, End};
 use crate::layout::stream_id::StreamId;
-
-/// Stands for the consumer of a pending entry until that is known. No consumer has this number.
-const NOBODY: Owner = Owner::STREAM;
 
 /// The ids and counters of a stream.
 #[derive(Debug, Clone, Copy, Default)]
@@ -104,22 +101,28 @@ impl Holder {
         Ok(Self { owner, ..self })
     }
 
-    /// Adds a pending entry to this group. A consumer must [take](Self::take) it before the commit.
+    /// Adds a pending entry to this group. It must be [taken](Self::take) before the commit.
     pub(crate) async fn add_pending(
         self,
         stream: &mut Collection<'_>,
         delivery: Delivery,
     ) -> Result<()> {
-        let pending = Pending { consumer: NOBODY, delivery };
+        // The group stands for the consumer until that is known.
+        let pending = Pending::new(self.group, delivery);
         // As its own predecessor, it gets no key of a consumer.
         pending.save(stream, self.group, Some(pending)).await
     }
 
-    /// Gives a pending entry to this consumer. Returns `false` unless it was waiting for one.
+    /// Gives a pending entry to this consumer, or releases it if this is a group. Returns `false`
+    /// unless it was waiting for that.
     pub(crate) async fn take(self, stream: &mut Collection<'_>, id: StreamId) -> Result<bool> {
         let found = Pending::find(stream, self.group, id).await?;
-        let Some(pending) = found.filter(|it| it.consumer == NOBODY) else { return Ok(false) };
-        Pending { consumer: self.owner, ..pending }.save(stream, self.group, None).await?;
+        let Some(pending) = found.filter(|it| it.consumer == self.group) else { return Ok(false) };
+        let taken = match self.owner == self.group {
+            true => Pending::released(id, pending.delivery.count),
+            false => Pending::new(self.owner, pending.delivery),
+        };
+        taken.save(stream, self.group, None).await?;
         Ok(true)
     }
 
@@ -142,6 +145,11 @@ impl Holder {
             (contents, Self { owner, ..self })
         };
         Ok(Consumer::all(stream, self.group).await?.into_iter().map(describe).collect())
+    }
+
+    /// Returns the released entries of this group, in the order of their release.
+    pub(crate) async fn released(self, stream: &mut Collection<'_>) -> Result<Vec<Delivery>> {
+        pending::released(stream, self.group).await
     }
 
     pub(crate) async fn pending_count(self, stream: &mut Collection<'_>) -> Result<usize> {

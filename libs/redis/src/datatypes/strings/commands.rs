@@ -14,6 +14,7 @@ use crate::algorithms::bits::span_between;
 use crate::algorithms::decimal::{self, Number};
 use crate::concurrency::Boxed;
 use crate::db::{Db, ManyVisitor, PLAIN_PUTS_MAX, PlainPut, whole};
+use crate::layout::type_name::KeyType;
 use crate::layout::value::{StringWriter, Value, encode_string};
 use crate::listeners::events::Event;
 use crate::write_path::{Condition, Expiry};
@@ -80,7 +81,9 @@ impl Db<'_> {
     ) -> Result<()> {
         let mut scratch = Vec::new();
         let stored = encode_string(value, &mut scratch);
+        let replaced = self.replaced_type(key).await?;
         self.put_stored(key, stored, expire_at).await?;
+        self.notify_replaced(key, replaced, KeyType::STRING);
         self.happened(SET, key);
         if expire_at.is_some() {
             self.notify(EXPIRE, key);
@@ -101,16 +104,19 @@ impl Db<'_> {
         visit: impl FnMut(Option<&[u8]>) + Send,
     ) -> Result<bool> {
         let SetOptions { condition, expiry, gets } = *options;
+        if !gets && condition == Condition::Always && expiry != Expiry::Keep {
+            return self.set(key, value, expiry.applied_to(None)).await.map(|()| true);
+        }
+        let replaced = self.replaced_type(key).await?;
         let is_set = if gets {
             self.get_and_set(key, value, options, visit).await?
-        } else if condition == Condition::Always && expiry != Expiry::Keep {
-            return self.set(key, value, expiry.applied_to(None)).await.map(|()| true);
         } else {
             let mut scratch = Vec::new();
             let stored = encode_string(value, &mut scratch);
             condition.holds(self.put_if(key, stored, condition, expiry).await?)
         };
         if is_set {
+            self.notify_replaced(key, replaced, KeyType::STRING);
             self.happened(SET, key);
             if matches!(expiry, Expiry::At(_)) {
                 self.notify(EXPIRE, key);
@@ -417,7 +423,9 @@ impl Db<'_> {
             }
             let kept =
                 if expiry == Expiry::Keep { db.peek_expiry(key).await?.flatten() } else { None };
+            let replaced = db.replaced_type(key).await?;
             db.put_stored(key, encode_string(value, &mut scratch), expiry.applied_to(kept)).await?;
+            db.notify_replaced(key, replaced, KeyType::STRING);
             // Unlike in SET, Redis sends this event first.
             if matches!(expiry, Expiry::At(_)) {
                 db.notify(Event::generic("expire"), key);
@@ -529,6 +537,7 @@ impl Db<'_> {
         }
         let is_set = outcome?;
         if is_set {
+            self.notify_replaced(key, decision.existed.then_some(KeyType::STRING), KeyType::STRING);
             self.happened(SET, key);
             if matches!(options.expiry, Expiry::At(_)) {
                 self.notify(Event::generic("expire"), key);

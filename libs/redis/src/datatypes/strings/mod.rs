@@ -1,5 +1,6 @@
 //! Commands on strings: GET, SET and others.
 
+mod bounded;
 mod commands;
 pub(crate) mod compared;
 pub(crate) mod parts;
@@ -7,6 +8,7 @@ pub(crate) mod parts;
 use ferrokit_engine::{Entry, UnixMillis};
 use ferrokit_protocol::refusal::{Refusal, Result};
 
+pub use self::bounded::{BoundedIncrement, Incremented};
 use crate::layout::value::Value;
 pub use crate::write_path::{Condition, Expiry};
 

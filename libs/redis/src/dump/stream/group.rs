@@ -1,8 +1,7 @@
 //! A consumer group in a payload: its name and position, its pending entries, and its consumers.
 //!
 //! Each consumer lists the ids of its pending entries. In Redis 8.8 a last list has those that
-//! XNACK has released. Every pending entry is in exactly one list. The released ones go to a
-//! consumer with the empty name, which is how XPENDING of Redis shows them.
+//! XNACK has released. Every pending entry is in exactly one list.
 
 use std::collections::BTreeMap;
 
@@ -17,12 +16,13 @@ use crate::layout::stream_id::StreamId;
 /// Stands for a counter that is unknown, or a time that is not set.
 const ABSENT: u64 = u64::MAX;
 
+/// Returns a group and its released entries.
 pub(super) fn read(
     input: &mut Input<'_>,
     budget: &mut Budget,
     revision: Revision,
     stream: &Counters,
-) -> Result<GroupContents, DumpError> {
+) -> Result<(GroupContents, Vec<Delivery>), DumpError> {
     let mut group = read_start(input, budget.string_bytes_max, revision, stream)?;
     budget.spend(&group.name, size_of::<GroupContents>())?;
     let mut unowned = BTreeMap::new();
@@ -38,21 +38,13 @@ pub(super) fn read(
         consumers.push(consumer);
     }
     consumers.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-    if revision >= Revision::WithReleased {
-        let released = read_owned(input, &mut unowned)?;
-        match consumers.first_mut().filter(|first| first.name.is_empty()) {
-            Some(nameless) => nameless.pending.extend(released),
-            None if released.is_empty() => {}
-            None => {
-                consumers.insert(0, ConsumerContents { pending: released, ..Default::default() });
-            }
-        }
-    }
+    let has_released = revision >= Revision::WithReleased;
+    let released = if has_released { read_owned(input, &mut unowned)? } else { Vec::new() };
     require(unowned.is_empty() && consumers.is_sorted_by(|a, b| a.name < b.name))?;
     for consumer in consumers {
         consumer.pending.sort_unstable_by_key(|delivery| delivery.id);
     }
-    Ok(group)
+    Ok((group, released))
 }
 
 /// Reads a list of ids, and takes their deliveries.
@@ -115,9 +107,11 @@ fn unless_absent(number: u64) -> Option<u64> {
     (number != ABSENT).then_some(number)
 }
 
-pub(super) fn write(out: &mut Vec<u8>, group: &GroupContents) {
+/// `released` is `None` for a revision that has no such list.
+pub(super) fn write(out: &mut Vec<u8>, group: &GroupContents, released: Option<&[Delivery]>) {
     push_start(out, group);
     let mut pending: Vec<&Delivery> = group.consumers.iter().flat_map(|it| &it.pending).collect();
+    pending.extend(released.unwrap_or_default());
     pending.sort_unstable_by_key(|delivery| delivery.id);
     push_len(out, pending.len());
     for delivery in pending {
@@ -126,9 +120,15 @@ pub(super) fn write(out: &mut Vec<u8>, group: &GroupContents) {
     push_len(out, group.consumers.len());
     for consumer in &group.consumers {
         push_consumer_start(out, consumer);
-        push_len(out, consumer.pending.len());
-        out.extend(consumer.pending.iter().flat_map(|delivery| raw_id(delivery.id)));
+        push_ids(out, &consumer.pending);
     }
+    released.into_iter().for_each(|released| push_ids(out, released));
+}
+
+/// Appends the count and the ids of some pending entries.
+pub(crate) fn push_ids(out: &mut Vec<u8>, deliveries: &[Delivery]) {
+    push_len(out, deliveries.len());
+    out.extend(deliveries.iter().flat_map(|delivery| raw_id(delivery.id)));
 }
 
 /// Appends what [`read_start`] reads.

@@ -4,6 +4,7 @@
 
 pub(crate) mod group;
 pub(crate) mod node;
+pub(crate) mod producers;
 
 use super::budget::Budget;
 use super::source::Source;
@@ -11,8 +12,9 @@ use super::type_bytes::{STREAM_1, STREAM_2, STREAM_3, redis};
 use super::{
     Compression, Dialect, DumpError, Input, packed, push_len, push_number, push_string, require,
 };
+use crate::datatypes::streams::idempotence::Idempotence;
 use crate::datatypes::streams::transfer::Counters;
-use crate::datatypes::streams::{StreamContents, StreamEntry};
+use crate::datatypes::streams::{Additions, StreamContents, StreamEntry};
 use crate::layout::stream_id::StreamId;
 
 const RAW_ID_BYTES: usize = 16;
@@ -113,43 +115,34 @@ pub(super) fn read(
     input: &mut Input<'_>,
     mut budget: Budget,
     revision: Revision,
-) -> Result<StreamContents, DumpError> {
+) -> Result<(StreamContents, Additions), DumpError> {
     let mut entries = Vec::new();
     let mut nodes = NodeReader::begin(input)?;
     while nodes.read(input, Some(&mut budget), &mut entries)? {}
     let counters = nodes.finish(input, revision)?;
     let mut groups = Vec::new();
+    let mut additions = Additions::default();
     for _ in 0..input.len()? {
-        groups.push(group::read(input, &mut budget, revision, &counters)?);
+        let (group, released) = group::read(input, &mut budget, revision, &counters)?;
+        if !released.is_empty() {
+            additions.released.insert(group.name.clone(), released);
+        }
+        groups.push(group);
     }
     groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     require(groups.is_sorted_by(|a, b| a.name < b.name))?;
-    skip_producers(input, revision)?;
+    additions.idempotence = producers::read(input, &mut budget, revision)?;
     let Counters { last_id, max_deleted_id, entries_added, .. } = counters;
-    Ok(StreamContents { entries, last_id, max_deleted_id, entries_added, groups })
+    Ok((StreamContents { entries, last_id, max_deleted_id, entries_added, groups }, additions))
 }
 
-/// Reads past what follows the groups. Only `XADD ... IDMP` would use it.
-pub(crate) fn skip_producers(input: &mut impl Source, revision: Revision) -> Result<(), DumpError> {
-    if revision < Revision::WithProducers {
-        return Ok(());
-    }
-    let _duration = input.number()?;
-    let _messages_max = input.number()?;
-    for _ in 0..input.number()? {
-        input.skip_string()?;
-        for _ in 0..input.number()? {
-            input.skip_string()?;
-            take_id(input)?;
-        }
-    }
-    let _added = input.number()?;
-    let _duplicates = input.number()?;
-    Ok(())
-}
-
-/// Appends a stream as Redis 7.2 does. `None` if an entry is too large for a node.
-pub(super) fn write(out: &mut Vec<u8>, stream: &StreamContents) -> Option<()> {
+/// Appends a stream as Redis 7.2 does, or with additions as Redis 8.8 does. `None` if an entry is too
+/// large for a node.
+pub(super) fn write(
+    out: &mut Vec<u8>,
+    stream: &StreamContents,
+    additions: Option<&Additions>,
+) -> Option<()> {
     let nodes = node::split(&stream.entries);
     push_len(out, nodes.len());
     for entries in nodes {
@@ -161,7 +154,12 @@ pub(super) fn write(out: &mut Vec<u8>, stream: &StreamContents) -> Option<()> {
     push_counters(out, &Counters { len, first_id, last_id, max_deleted_id, entries_added });
     push_len(out, stream.groups.len());
     for group in &stream.groups {
-        group::write(out, group);
+        let released =
+            additions.map(|it| it.released.get(&group.name).map_or(&[][..], Vec::as_slice));
+        group::write(out, group, released);
+    }
+    if let Some(additions) = additions {
+        producers::write(out, additions.idempotence.as_ref().unwrap_or(&Idempotence::UNUSED));
     }
     Some(())
 }

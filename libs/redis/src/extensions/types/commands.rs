@@ -14,7 +14,7 @@ use crate::db::Db;
 use crate::dump::module::{PayloadReader, PayloadWriter};
 use crate::dump::{Contents, DumpError, contents_of};
 use crate::layout::header::Header;
-use crate::layout::kind::Kind;
+use crate::layout::kind::{ARRAY_NAME, Kind};
 use crate::layout::type_name::{KeyType, TypeName};
 use crate::listeners::events::EventClass;
 
@@ -88,6 +88,7 @@ impl Db<'_> {
 
     /// Copies the whole value of a key into memory, as of one moment. `None` if the key is absent.
     /// Does not count as an access, a hit or a miss. A module's type need not be registered.
+    /// An array has the parts of a module's value, under the name `std-array`.
     ///
     /// # Errors
     /// A type that this version does not know; the engine's errors.
@@ -100,6 +101,7 @@ impl Db<'_> {
                     AnyContents::Builtin(contents_of(&mut collection, kind).await?)
                 }
                 Kind::Module(name) => AnyContents::Module(super::export(collection, name).await?),
+                Kind::Array => AnyContents::Module(super::export(collection, ARRAY_NAME).await?),
             },
         };
         Ok(Some(contents))

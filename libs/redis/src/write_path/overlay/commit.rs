@@ -85,8 +85,8 @@ impl Overlay {
             entry.expire_at.into_iter().for_each(|at| store.note_expiry(keyspace, key, at));
         }
         self.forget_entries();
-        for (event, keyspace, key) in self.events.drain(..) {
-            store.tell_event(event, keyspace, &key);
+        for (event, keyspace, key, fields) in self.events.drain(..) {
+            store.tell_event_about(event, keyspace, &key, &fields);
         }
         self.growth = Default::default();
         Ok(())

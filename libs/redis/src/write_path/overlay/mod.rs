@@ -28,7 +28,7 @@ use crate::layout::header::CollectionId;
 use crate::layout::keyspaces::METADATA;
 use crate::layout::pages::id_of;
 use crate::layout::records::RECORDS_KEY;
-use crate::listeners::events::Event;
+use crate::listeners::events::{Event, Subkeys};
 use crate::store::Store;
 
 /// So many entries are searched one by one. Most transactions have no more.
@@ -96,7 +96,7 @@ pub struct Overlay {
     /// The collections that lose their heads when an optimistic transaction commits.
     pub(crate) suspects: Vec<CollectionId>,
     pub(crate) growth: Growth,
-    events: Vec<(Event, KeyspaceId, Box<[u8]>)>,
+    events: Vec<(Event, KeyspaceId, Box<[u8]>, Subkeys)>,
     last_write: WriteStamp,
     /// Why a command stopped between two of its writes. The commit then fails.
     failure: Option<Refusal>,
@@ -327,9 +327,16 @@ impl Overlay {
         self.count_key(index);
     }
 
-    pub(crate) fn note_event(&mut self, event: Event, keyspace: KeyspaceId, key: &[u8]) {
+    pub(crate) fn note_event(
+        &mut self,
+        event: Event,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        fields: Subkeys,
+    ) {
         self.size.add_event(key);
-        self.events.push((event, keyspace, key.into()));
+        fields.iter().for_each(|field| self.size.add_event(field));
+        self.events.push((event, keyspace, key.into(), fields));
     }
 
     /// Turns [`last_entry`](Self::last_entry) and the records into writes.

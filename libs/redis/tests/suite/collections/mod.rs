@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod arrays_and_queues;
 mod crashes;
 mod field_expiry;
 mod format;
