@@ -69,6 +69,8 @@ bitflags! {
         const PRIMARY = 1 << 13;
         /// It has sent READONLY.
         const READ_ONLY = 1 << 14;
+        /// It has sent `CLIENT CAPA redirect`.
+        const FOLLOWS_REDIRECTS = 1 << 15;
     }
 }
 

@@ -16,12 +16,19 @@ use crate::system::lock;
 const BY_KEY: u8 = 1;
 /// `E`: to channels named after events.
 const BY_EVENT: u8 = 2;
+/// `S` and `T`: the same, with the fields that an event concerns.
+const FIELDS_BY_KEY: u8 = 4;
+const FIELDS_BY_EVENT: u8 = 8;
+/// `I`: to channels named after a key and one field.
+const BY_FIELD: u8 = 16;
+/// `V`: to channels named after an event and a key.
+const FIELDS_BY_EVENT_AND_KEY: u8 = 32;
 
 /// Observes the store, publishes events of keys and invalidates caches.
 pub(crate) struct KeyEvents {
     pubsub: Arc<PubSub>,
     tracking: Arc<Tracking>,
-    /// The channels that events go to: [`BY_KEY`], [`BY_EVENT`].
+    /// The channels that events go to: [`BY_KEY`] and the others.
     channels: AtomicU8,
     changing: Mutex<()>,
 }
@@ -47,12 +54,17 @@ impl KeyEvents {
             match letter {
                 b'K' => channels |= BY_KEY,
                 b'E' => channels |= BY_EVENT,
+                b'S' => channels |= FIELDS_BY_KEY,
+                b'T' => channels |= FIELDS_BY_EVENT,
+                b'I' => channels |= BY_FIELD,
+                b'V' => channels |= FIELDS_BY_EVENT_AND_KEY,
                 _ => interest = interest.and(interest_of(letter)),
             }
         }
         if channels == 0 {
             interest = Interest::NONE;
         }
+        interest.set(Interest::SUBKEYS, channels & !(BY_KEY | BY_EVENT) != 0);
         if self.tracking.clients() > 0 {
             interest = interest.and(Interest::MODIFICATIONS);
         }
@@ -61,10 +73,12 @@ impl KeyEvents {
     }
 }
 
-/// The classes that a letter of `notify-keyspace-events` stands for. `A` stands for all but misses
-/// and new keys.
+/// The classes that a letter of `notify-keyspace-events` stands for. `A` stands for all but misses,
+/// new keys and replaced values.
 fn interest_of(letter: u8) -> Interest {
-    let is_meant = |known: u8| known == letter || letter == b'A' && !matches!(known, b'm' | b'n');
+    let is_meant = |known: u8| {
+        known == letter || letter == b'A' && !matches!(known, b'm' | b'n' | b'o' | b'c')
+    };
     let classes = EventClass::LETTERS.iter().filter(|(known, _)| is_meant(*known));
     classes.fold(Interest::NONE, |all, (_, class)| all.and(Interest::in_events(*class)))
 }
@@ -81,6 +95,30 @@ impl Observer for KeyEvents {
         if channels & BY_EVENT != 0 {
             let prefix = format!("__keyevent@{database}__:");
             self.pubsub.publish(&[prefix.as_bytes(), name].concat(), key);
+        }
+    }
+
+    fn subkey_event(&self, event: Event, database: KeyspaceId, key: &[u8], fields: &[Box<[u8]>]) {
+        let channels = self.channels.load(Ordering::Relaxed);
+        let publish = |kind: &str, topic: &[&[u8]], message: &[&[u8]]| {
+            let prefix = format!("__subkey{kind}@{}__:", database.0);
+            self.pubsub.publish(&[prefix.into_bytes(), topic.concat()].concat(), &message.concat());
+        };
+        let counted = |bytes: &[u8]| [format!("{}:", bytes.len()).as_bytes(), bytes].concat();
+        let name = event.name.as_bytes();
+        let listed = fields.iter().map(|field| counted(field)).collect::<Vec<_>>().join(&b',');
+        if channels & FIELDS_BY_KEY != 0 {
+            publish("space", &[key], &[name, b"|", &listed]);
+        }
+        if channels & FIELDS_BY_EVENT != 0 {
+            publish("event", &[name], &[&counted(key), b"|", &listed]);
+        }
+        // A subscriber could not tell where such a key ends.
+        if channels & BY_FIELD != 0 && !key.contains(&b'\n') {
+            fields.iter().for_each(|field| publish("spaceitem", &[key, b"\n", field], &[name]));
+        }
+        if channels & FIELDS_BY_EVENT_AND_KEY != 0 {
+            publish("spaceevent", &[name, b"|", key], &[&listed]);
         }
     }
 

@@ -38,7 +38,8 @@ pub(crate) struct LastCommand {
 }
 
 impl Client {
-    fn letters(&self) -> String {
+    /// The field `flags`.
+    pub(crate) fn letters(&self) -> String {
         let flags = self.flags();
         let set = LETTERS.iter().filter(|(flag, _)| flags.contains(*flag));
         let mut letters: String = set.map(|(_, letter)| letter).collect();

@@ -14,6 +14,7 @@ use super::services::Services;
 use super::session::{Modes, Session};
 use super::{forwarding, permission, routing};
 use crate::access::denials::Denial;
+use crate::clients::client::ClientFlags;
 use crate::clients::pause::Paused;
 use crate::persistence::data_limit::Evicting;
 use crate::replication::READ_ONLY;
@@ -135,6 +136,9 @@ fn check_state(services: &Services, session: &Session, request: Request<'_>) -> 
         return Err(UNSAVED);
     }
     let replication = &services.replication;
+    if session.client.is(ClientFlags::FOLLOWS_REDIRECTS) && services.cluster.is_none() {
+        check_redirect(services, session, request)?;
+    }
     if replication.may_refuse()
         && flags_with_queue(services, session, request).contains(Flags::WRITE)
         && !forwarding::replica_scatters(services, session, request)
@@ -169,6 +173,20 @@ fn check_state(services: &Services, session: &Session, request: Request<'_>) -> 
         return Err(kind.busy());
     }
     Ok(())
+}
+
+/// A replica sends such a client to its primary for writes, and for reads unless it has sent READONLY.
+fn check_redirect(services: &Services, session: &Session, request: Request<'_>) -> Outcome {
+    let flags = flags_with_queue(services, session, request);
+    let needs_primary = flags.contains(Flags::WRITE)
+        || flags.contains(Flags::READONLY) && !session.client.is(ClientFlags::READ_ONLY);
+    let role = &services.replication.role;
+    match role.order().primary.filter(|_| needs_primary && role.is_replica()) {
+        Some(primary) => {
+            Err(Refusal::Text(format!("REDIRECT {}:{}", primary.host, primary.port).into()))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Whether a script may run the command.

@@ -12,7 +12,7 @@ use super::context::{Context, Origin};
 use super::effects::Effect;
 use super::entry::{CommandEntry, Handler};
 use super::session::Modes;
-use super::{forwarding, metering, module_call, slot_metering, tracked_reads};
+use super::{forwarding, large_commands, metering, module_call, slot_metering, tracked_reads};
 use crate::access::audit::Event;
 use crate::clients::monitor;
 use crate::replication::READ_ONLY;
@@ -53,6 +53,7 @@ pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
         }
     }
     metering::end(cx, began, &outcome);
+    large_commands::note(cx, mark);
     if entry.is_audited() && cx.services.access.audit.is_on() {
         cx.record(Effect::Audit(Event::command(entry.without_secrets(cx.args), outcome.is_ok())));
     }

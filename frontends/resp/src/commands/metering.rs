@@ -9,7 +9,7 @@ use super::context::{Context, Origin};
 use super::effects::Effect;
 use super::entry::{CommandEntry, Treatment};
 use super::services::Services;
-use super::session::Session;
+use super::session::{Modes, Session};
 use crate::statistics::{SlowCommand, TimedCalls, slow_log};
 
 /// If the threshold of the slow log is lower than this, commands are timed one by one.
@@ -107,6 +107,10 @@ fn end_timed(cx: &mut Context<'_>, time: Duration) {
 pub(crate) fn begin_batch(services: &Services, session: &mut Session) -> Duration {
     let now = services.monotonic();
     session.meter.start(now);
+    // In a cluster, the routing of the batch sets the mode.
+    if services.cluster.is_none() {
+        session.modes.set(Modes::SLOT_METERING, services.statistics.hot_keys.is_active());
+    }
     now
 }
 
@@ -203,7 +207,7 @@ fn note(services: &Services, session: &Session, taken: TimedCalls, args: Option<
         let command = SlowCommand {
             id: 0,
             at_secs,
-            micros,
+            amount: micros,
             arguments,
             client: session.client.peer.to_string(),
             client_name: session.client.identity().name,

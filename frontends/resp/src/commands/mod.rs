@@ -34,6 +34,7 @@ mod entry;
 mod forwarding;
 pub(crate) mod importing;
 mod invocation;
+mod large_commands;
 pub(crate) mod metering;
 mod module_call;
 mod module_frontend;

@@ -12,7 +12,7 @@ const HEAD: &str = "# Commands
 
 <!-- Generated from the declarations: FERROKIT_WRITE_DOCS=1 cargo test -p ferrokit-server --lib reference -->
 
-The server has these commands of Redis 7.4, and some of later versions. Some answer as a server without replicas, a cluster or further users does: see the
+The server has these commands of Redis 8.8 and Valkey 9.1. Some answer as a server without replicas, a cluster or further users does: see the
 [differences from Redis](../differences-from-redis.md). `COMMAND INFO` and `COMMAND DOCS` also show flags, keys and history.
 
 ";

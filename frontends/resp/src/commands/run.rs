@@ -12,9 +12,9 @@ use ferrokit_redis::db::{PLAIN_BYTES_MAX, PLAIN_PUTS_MAX};
 use super::admission::{self, Admitted};
 use super::context::{Origin, Request};
 use super::entry::{CommandEntry, Treatment};
-use super::metering;
 use super::services::Services;
 use super::session::Session;
+use super::{large_commands, metering};
 
 /// The requests that are collected so far.
 #[derive(Default)]
@@ -70,7 +70,8 @@ impl Run {
         let fits = self.admitted.as_ref().is_none_or(is_alike)
             && request.place(0).is_some()
             && u32::try_from(bytes.end).is_ok()
-            && !needs_single_commands(services, session);
+            && !needs_single_commands(services, session)
+            && !large_commands::needs_single_commands(services);
         if !fits {
             return false;
         }

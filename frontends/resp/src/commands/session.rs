@@ -50,7 +50,7 @@ bitflags! {
         const ABANDONED = 1 << 4;
         /// The commands have run on a primary. Neither users nor the server's state restrict them.
         const APPLIES = 1 << 5;
-        /// Requests count for the statistics of their slots.
+        /// Requests count for the statistics of their slots, or for HOTKEYS.
         const SLOT_METERING = 1 << 7;
     }
 }
@@ -88,6 +88,8 @@ pub(crate) struct Session {
     pub(super) transacting: Option<Box<Transacting>>,
     /// Set if the current command is answered later.
     pub(crate) blocked: Option<Box<Blocked>>,
+    /// Set with `blocked`, if the command may succeed after this time although no key is written.
+    pub(crate) retries_after: Option<std::time::Duration>,
     /// Present from a script's first PUBLISH until its transaction ends.
     pub(super) outbox: Option<Box<Outbox>>,
     /// Present from the first change of the libraries in EXEC until its commit.
@@ -124,6 +126,7 @@ impl Session {
             has_pushed: false,
             transacting: None,
             blocked: None,
+            retries_after: None,
             outbox: None,
             library_change: None,
             found_no_room: false,
@@ -152,8 +155,9 @@ impl Session {
         let Some(cluster) = &services.cluster else { return };
         self.routing.begin(&cluster.gate, self.worker);
         let metrics = services.settings.cluster_slot_stats_enabled.get();
+        let is_metered = metrics.intersects(SlotMetrics::CPU | SlotMetrics::NET);
         self.modes
-            .set(Modes::SLOT_METERING, metrics.intersects(SlotMetrics::CPU | SlotMetrics::NET));
+            .set(Modes::SLOT_METERING, is_metered || services.statistics.hot_keys.is_active());
         if self.subscriptions.as_mut().is_some_and(|it| it.forget_closed() && it.is_empty()) {
             self.give_up_subscriptions();
         }

@@ -1,4 +1,4 @@
-//! Counts the time and the traffic of each request for its slot.
+//! Counts the time and the traffic of each request for its slot, and for HOTKEYS.
 //!
 //! That is a mode of the session, so it shares the branches of other rare modes.
 
@@ -10,6 +10,7 @@ use super::context::{Context, Origin};
 use super::entry::Treatment;
 use super::session::Modes;
 use crate::configuration::settings::slot_metrics::SlotMetrics;
+use crate::statistics::hot_keys::Usage;
 
 /// MULTI has no slot, so it counts for that of its EXEC.
 const MULTI_BYTES: usize = "*1\r\n$5\r\nMULTI\r\n".len();
@@ -27,30 +28,43 @@ pub(super) fn begin(cx: &mut Context<'_>) {
 #[cold]
 pub(super) fn end(cx: &mut Context<'_>) {
     let Some((began, mark)) = cx.scratch.metered_from.take() else { return };
-    let Some(cluster) = &cx.services.cluster else { return };
-    let Some(slot) = cx.session.routing.slot.get() else { return };
+    let now = cx.services.monotonic();
+    let nanos = now.saturating_sub(began).as_nanos() as u64;
+    let bytes_in = match cx.origin {
+        Origin::Retry => 0,
+        _ if cx.entry.treatment.contains(Treatment::RUNS_QUEUE) => MULTI_BYTES + bytes_of(cx.args),
+        _ => bytes_of(cx.args),
+    };
+    let bytes_out = cx.reply.mark().saturating_sub(mark);
+    let slot = cx.session.routing.slot.get();
+    let hot_keys = &cx.services.statistics.hot_keys;
+    if hot_keys.is_active() {
+        let usage = Usage { nanos, bytes: (bytes_in + bytes_out) as u64 };
+        hot_keys.count(now, usage, (slot, &keys_of(cx)), cx.services.host.env.random.next_u64());
+    }
+    let (Some(cluster), Some(slot)) = (&cx.services.cluster, slot) else { return };
     let counters = cluster.usage.of(slot);
     let metrics = cx.services.settings.cluster_slot_stats_enabled.get();
     if metrics.contains(SlotMetrics::CPU) {
-        let time = cx.services.monotonic().saturating_sub(began);
-        counters.nanos.fetch_add(time.as_nanos() as u64, Ordering::Relaxed);
+        counters.nanos.fetch_add(nanos, Ordering::Relaxed);
     }
     if metrics.contains(SlotMetrics::NET) {
-        let bytes_in = match cx.origin {
-            Origin::Retry => 0,
-            _ if cx.entry.treatment.contains(Treatment::RUNS_QUEUE) => {
-                MULTI_BYTES + bytes_of(cx.args)
-            }
-            _ => bytes_of(cx.args),
-        };
-        let bytes_out = cx.reply.mark().saturating_sub(mark);
         counters.bytes_in.fetch_add(bytes_in as u64, Ordering::Relaxed);
         counters.bytes_out.fetch_add(bytes_out as u64, Ordering::Relaxed);
     }
 }
 
+fn keys_of<'c>(cx: &Context<'c>) -> Vec<&'c [u8]> {
+    let args = cx.args;
+    if let Some(find_keys) = cx.entry.find_keys {
+        return find_keys(args).into_iter().map(|(index, _)| args.at(index)).collect();
+    }
+    let declared = cx.entry.keys.iter().filter(|keys| keys.are_keys());
+    declared.flat_map(|keys| keys.positions(args)).map(|index| args.at(index)).collect()
+}
+
 /// The length of a request in RESP.
-fn bytes_of(request: Command<'_>) -> usize {
+pub(super) fn bytes_of(request: Command<'_>) -> usize {
     let header = |number: usize| "*0\r\n".len() + number.checked_ilog10().unwrap_or(0) as usize;
     let words = request.from(0).map(|word| header(word.len()) + word.len() + "\r\n".len());
     header(request.len()) + words.sum::<usize>()

@@ -10,4 +10,4 @@ pub(crate) mod settings;
 pub mod start_up;
 
 /// The version of Redis that this server behaves like.
-pub(crate) const REDIS_VERSION: &str = "7.4.0";
+pub(crate) const REDIS_VERSION: &str = "8.8.0";

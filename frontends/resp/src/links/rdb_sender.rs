@@ -178,17 +178,17 @@ fn make_file(services: &Services, client: u64, said: &Introduction) -> Result<(F
         ))?;
         Ok(file)
     };
-    let saved = match save(&store, Format::Common) {
-        Err(RdbError::Unsupported(keys))
-            if keys.listed.iter().any(|key| key.reason == SkipReason::FieldExpiries) =>
+    let mut saved = save(&store, Format::Common);
+    for (reason, format, version) in
+        [(SkipReason::FieldExpiries, Format::Redis, 12), (SkipReason::Array, Format::Redis8_8, 14)]
+    {
+        if let Err(RdbError::Unsupported(keys)) = &saved
+            && keys.listed.iter().any(|key| key.reason == reason)
         {
-            tracing::warn!(
-                "fields of hashes expire, so the file is an RDB 12, which Valkey refuses"
-            );
-            save(&store, Format::Redis)
+            tracing::warn!(%reason, "a key needs RDB {version}, which Valkey refuses");
+            saved = save(&store, format);
         }
-        saved => saved,
-    };
+    }
     let file = saved.map_err(|error| file_error(OPERATION, "the RDB file", error))?;
     Ok((file, extent.slots))
 }

@@ -26,6 +26,8 @@ impl Persistence {
             (EncodingLimit::SortedSetValue, settings.zset_max_listpack_value.get().cast_signed()),
             (EncodingLimit::StreamNodeBytes, settings.stream_node_max_bytes.get().cast_signed()),
             (EncodingLimit::StreamNodeEntries, settings.stream_node_max_entries.get()),
+            (EncodingLimit::StreamMessageSecs, settings.stream_idmp_duration.get()),
+            (EncodingLimit::StreamMessages, settings.stream_idmp_maxsize.get()),
         ] {
             self.store().set_encoding_limit(limit, value);
         }

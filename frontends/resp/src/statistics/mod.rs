@@ -6,11 +6,13 @@
 //! | [`meter`] | times the commands of a session |
 //! | [`sample`] | times some of the commands of scripts |
 //! | [`histogram`] | the distribution of times |
-//! | [`slow_log`] | the last slow commands |
+//! | [`slow_log`] | the last slow or large commands |
+//! | [`hot_keys`] | the keys that take the most time and traffic |
 //! | [`latency`] | events that took longer than a threshold |
 
 pub(crate) mod counters;
 mod histogram;
+pub(crate) mod hot_keys;
 mod latency;
 mod meter;
 mod sample;
@@ -19,6 +21,7 @@ pub(crate) mod slow_log;
 pub(crate) mod traces;
 
 use self::counters::WorkerStats;
+use self::hot_keys::HotKeys;
 
 pub(crate) use histogram::{Distribution, Histogram};
 pub(crate) use latency::{LatencyMonitor, Sample, Series};
@@ -30,6 +33,9 @@ pub(crate) struct Statistics {
     /// One for each worker, and a last one for the thread that applies a primary's changes.
     pub(crate) workers: Box<[WorkerStats]>,
     pub(crate) slow_log: SlowLog,
+    pub(crate) large_requests: SlowLog,
+    pub(crate) large_replies: SlowLog,
+    pub(crate) hot_keys: HotKeys,
     pub(crate) latency: LatencyMonitor,
 }
 
@@ -39,6 +45,9 @@ impl Statistics {
         Self {
             workers: (0..=workers).map(|_| WorkerStats::new(commands)).collect(),
             slow_log: SlowLog::default(),
+            large_requests: SlowLog::default(),
+            large_replies: SlowLog::default(),
+            hot_keys: HotKeys::default(),
             latency: LatencyMonitor::default(),
         }
     }

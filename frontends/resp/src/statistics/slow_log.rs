@@ -1,4 +1,4 @@
-//! [`SlowLog`]: the last slow commands.
+//! [`SlowLog`]: the last slow commands, or those with a large request or reply.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,7 +16,8 @@ pub(crate) struct SlowCommand {
     pub(crate) id: u64,
     /// When it ended, in seconds of Unix time.
     pub(crate) at_secs: u64,
-    pub(crate) micros: u64,
+    /// Its microseconds, or its bytes.
+    pub(crate) amount: u64,
     pub(crate) arguments: Vec<Vec<u8>>,
     pub(crate) client: String,
     pub(crate) client_name: String,
@@ -93,7 +94,7 @@ mod tests {
         let slow = SlowCommand {
             id: 0,
             at_secs: 1,
-            micros: 2,
+            amount: 2,
             arguments: Vec::new(),
             client: String::new(),
             client_name: String::new(),

@@ -403,7 +403,7 @@ fn hello_and_the_protocols() {
     client.check("GET none", NULL);
     client.send(b"HELLO 3 AUTH default x SETNAME me\r\n");
     client.expect(
-        b"%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.0\r\n$5\r\nproto\r\n:3\r\n\
+        b"%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n8.8.0\r\n$5\r\nproto\r\n:3\r\n\
          $2\r\nid\r\n:1\r\n$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n\
          $7\r\nmodules\r\n",
     );
@@ -526,7 +526,7 @@ fn info_time_and_leaving() {
         client.check("GET none", NULL);
         let info = client.ask("INFO").text().to_owned();
         for line in [
-            "redis_version:7.4.0",
+            "redis_version:8.8.0",
             "connected_clients:1",
             "keyspace_hits:1",
             "keyspace_misses:1",

@@ -391,9 +391,9 @@ fn the_server_reports_that_it_is_standalone() {
     let strings = client.ask("ACL CAT string");
     assert!(strings.array().iter().any(|name| name.text() == "getrange"));
     for (words, version) in [
-        ("LOLWUT", "7.4"),
-        ("LOLWUT x y", "7.4"),
-        ("LOLWUT version", "7.4"),
+        ("LOLWUT", "8.8"),
+        ("LOLWUT x y", "8.8"),
+        ("LOLWUT version", "8.8"),
         ("LOLWUT VERSION 7 x", "7.0.0"),
         ("LOLWUT version 5 20 2 2", "5.0.0"),
         ("LOLWUT VERSION 6 2000000 0", "6.0.0"),

@@ -5,6 +5,7 @@ mod support;
 
 mod appendonly;
 mod archive;
+mod arrays;
 mod atomic_exec;
 mod auth;
 mod blocking;
@@ -12,6 +13,7 @@ mod client_memory;
 mod clients;
 mod cluster;
 mod collections;
+mod command_logs;
 mod commands;
 mod cost;
 mod faults;
@@ -45,6 +47,7 @@ mod search;
 #[cfg(feature = "search")]
 mod search_embeddings;
 mod settings;
+mod stream_options;
 mod strings_as_structures;
 #[cfg(feature = "timeseries")]
 mod timeseries;

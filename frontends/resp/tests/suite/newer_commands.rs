@@ -5,7 +5,7 @@ use crate::support::{Client, TestClock, TestServer, Value, until};
 const LATER: &str = "7000000000000";
 
 /// A reply in one line, with the items of arrays in brackets.
-fn shown(reply: &Value) -> String {
+pub(crate) fn shown(reply: &Value) -> String {
     match reply {
         Value::Array(items) => format!("[{}]", Vec::from_iter(items.iter().map(shown)).join(" ")),
         Value::Integer(number) => number.to_string(),
@@ -16,20 +16,20 @@ fn shown(reply: &Value) -> String {
 
 /// Runs lines of `request -> reply`.
 #[track_caller]
-fn run(client: &mut Client, lines: &str) {
+pub(crate) fn run(client: &mut Client, lines: &str) {
     for line in lines.lines().map(str::trim) {
         let (request, reply) = line.split_once(" -> ").expect("a line has both");
         assert_eq!(shown(&client.ask(request)), reply, "{request}");
     }
 }
 
-fn with_debug(engine: &str) -> TestServer {
+pub(crate) fn with_debug(engine: &str) -> TestServer {
     TestServer::with_clock(engine, TestClock::stopped(), |config| {
         config.set("enable-debug-command", "yes").expect("it is known");
     })
 }
 
-fn in_memory(lines: &str) {
+pub(crate) fn in_memory(lines: &str) {
     run(&mut TestServer::with_clock("memory:", TestClock::stopped(), |_| {}).client(), lines);
 }
 
@@ -193,6 +193,104 @@ fn clients_are_killed_by_their_age() {
 fn scripts_have_a_clock_and_the_name_server() {
     in_memory(
         "EVAL return{type(os.clock()),server==redis,server.call('PING')} 0 -> [number 1 PONG]
-         EVAL return{next(os),next(os,'clock')==nil,redis.REDIS_VERSION} 0 -> [clock 1 7.4.0]",
+         EVAL return{next(os),next(os,'clock')==nil,redis.REDIS_VERSION} 0 -> [clock 1 8.8.0]",
+    );
+}
+
+#[test]
+fn a_counter_stays_within_its_bounds() {
+    in_memory(
+        "INCREX n UBOUND 0 -> [0 0]
+         EXISTS n -> 0
+         INCREX n BYINT 5 UBOUND 3 SATURATE EX 100 -> [3 3]
+         INCREX n EX 7 ENX -> [4 1]
+         INCREX n LBOUND 9 PERSIST -> [4 0]
+         TTL n -> 100
+         INCREX n BYFLOAT 0.1 PERSIST -> [4.1 0.1]
+         TTL n -> -1
+         INCREX n BYFLOAT -9 LBOUND 2.5 SATURATE -> [2.5 -1.6]
+         INCREX n -> ERR value is not an integer or out of range
+         SET n 9223372036854775807 -> OK
+         INCREX n -> [9223372036854775807 0]
+         INCREX n UBOUND -2 SATURATE -> ERR applied increment would overflow
+         INCREX n LBOUND 2 UBOUND 1 -> ERR LBOUND can't be greater than UBOUND
+         INCREX n BYINT -7 PXAT 1 -> [9223372036854775800 -7]
+         EXISTS n -> 0",
+    );
+}
+
+#[test]
+fn replaced_values_and_changed_fields_are_announced() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    let mut listener = server.client();
+    client.ask("CONFIG SET notify-keyspace-events EhaocSTIV");
+    listener.ask("PSUBSCRIBE *");
+    for (request, expected) in [
+        ("ARSET k 0 x", "keyevent@0__:arset k"),
+        ("SET k 1", "keyevent@0__:overwritten k; keyevent@0__:type_changed k"),
+        ("MSET k 2 other 3", "keyevent@0__:overwritten k"),
+        ("RENAME other k", "keyevent@0__:overwritten k"),
+        (
+            "HSET h a 1 bc 2",
+            "keyevent@0__:hset h; subkeyspace@0__:h hset|1:a,2:bc; \
+             subkeyevent@0__:hset 1:h|1:a,2:bc; subkeyspaceitem@0__:h\na hset; \
+             subkeyspaceitem@0__:h\nbc hset; subkeyspaceevent@0__:hset|h 1:a,2:bc",
+        ),
+        ("CONFIG SET notify-keyspace-events hS", ""),
+        ("HDEL h a absent", "subkeyspace@0__:h hdel|1:a"),
+        (
+            "HPEXPIRE h 1 FIELDS 2 bc absent",
+            "subkeyspace@0__:h hexpire|2:bc; subkeyspace@0__:h hexpired|2:bc",
+        ),
+    ] {
+        client.ask(request);
+        for message in expected.split_terminator("; ") {
+            assert_eq!(shown(&listener.read_value()), format!("[pmessage * __{message}]"));
+        }
+    }
+}
+
+#[test]
+fn clients_are_listed_and_disconnected_by_any_filter() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    let mut other = server.client();
+    run(&mut other, "CLIENT SETNAME other -> OK\nSELECT 2 -> OK\nCLIENT CAPA new redirect -> OK");
+    let mut listed =
+        |filter: &str| client.ask(&format!("CLIENT LIST {filter}")).text().lines().count();
+    for filter in ["NAME other", "NOT-NAME other", "DB 2 IP 127.0.0.1", "CAPA r", "SKIPME yes"] {
+        assert_eq!(listed(filter), 1, "{filter}");
+    }
+    for filter in ["NAME other DB 0", "NOT-FLAGS N", "IDLE 1000", "NOT-TYPE normal", "LIB-VER 1"] {
+        assert_eq!(listed(filter), 0, "{filter}");
+    }
+    run(&mut client, "CLIENT KILL NOT-ID 900 901 NOT-DB 0 -> 1");
+    other.expect_end();
+}
+
+#[test]
+fn a_replica_sends_clients_that_follow_redirects_to_its_primary() {
+    let primary = TestServer::on("memory:");
+    let replica = TestServer::on("memory:");
+    let port = primary.server.port();
+    let mut client = replica.client();
+    run(
+        &mut client,
+        &format!("CLIENT CAPA redirect -> OK\nGET k -> null\nREPLICAOF 127.0.0.1 {port} -> OK"),
+    );
+    let redirect = format!("REDIRECT 127.0.0.1:{port}");
+    run(&mut client, &format!("GET k -> {redirect}\nREADONLY -> OK\nSET k 1 -> {redirect}"));
+    assert_ne!(shown(&client.ask("GET k")), redirect);
+}
+
+#[test]
+fn a_script_is_shown_and_scores_are_left_out() {
+    in_memory(
+        "SCRIPT LOAD return -> 63143b6f8007b98c53ca2149822777b3566f9241
+         SCRIPT SHOW 63143b6f8007b98c53ca2149822777b3566f9241 -> return
+         SCRIPT SHOW 0 -> NOSCRIPT No matching script.
+         ZADD z 1 a -> 1
+         ZSCAN z 0 NOSCORES -> [0 [a]]",
     );
 }

@@ -70,7 +70,7 @@ fn config_set_refuses_in_the_words_of_redis() {
         ),
         (
             "notify-keyspace-events KEQ",
-            "'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
+            "'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.",
         ),
         (
             "latency-tracking-info-percentiles x",
@@ -137,7 +137,7 @@ fn what_is_shown_can_be_set() {
     for (name, set, shown) in [
         ("notify-keyspace-events", "KEA", "AKE"),
         ("notify-keyspace-events", "g$lshzxet", "g$lshzxet"),
-        ("notify-keyspace-events", "g$lshzxetd", "A"),
+        ("notify-keyspace-events", "g$lshzxetda", "A"),
         ("notify-keyspace-events", "KEnm", "nKEm"),
         ("appendonly", "NO", "no"),
         ("maxmemory-policy", "ALLKEYS-LRU", "allkeys-lru"),

@@ -5,7 +5,9 @@
 
 mod acl;
 mod arguments;
+mod arrays;
 mod bitmaps;
+mod bounded_counters;
 mod client;
 mod cluster;
 mod command;
@@ -19,6 +21,7 @@ mod expiry;
 mod functions;
 mod hashes;
 mod help;
+mod hot_keys;
 mod hyperloglog;
 mod info;
 mod keys;
@@ -57,7 +60,9 @@ use super::registry::Registry;
 
 const GROUPS: &[fn(&mut Commands)] = &[
     acl::declare,
+    arrays::declare,
     bitmaps::declare,
+    bounded_counters::declare,
     client::declare,
     cluster::declare,
     command::declare,
@@ -69,6 +74,7 @@ const GROUPS: &[fn(&mut Commands)] = &[
     expiry::declare,
     functions::declare,
     hashes::declare,
+    hot_keys::declare,
     hyperloglog::declare,
     info::declare,
     keys::declare,

@@ -46,6 +46,19 @@ pub(super) fn declare(commands: &mut Commands) {
         .changed("3.0.0", "`REPLACE` allows the key to exist.")
         .changed("5.0.0", "`ABSTTL` takes the expiry as a point in time.")
         .changed("5.0.0", "`IDLETIME` and `FREQ` set how the key was used.");
+    commands
+        .group("server", Categories::KEYSPACE)
+        .command("restore-asking", AtLeast(4), restore)
+        .flags(Flags::WRITE | Flags::DENYOOM)
+        .keys(Keys::at(1, Access::WRITTEN))
+        .categories(Categories::DANGEROUS)
+        .summary("Does what RESTORE does. MIGRATE sends it from a node of a Redis Cluster.")
+        .arguments(
+            "key:key ttl:integer serialized-value:string [replace=REPLACE] [absttl=ABSTTL] \
+                 [seconds:integer=IDLETIME] [frequency:integer=FREQ]",
+        )
+        .complexity("That of RESTORE.")
+        .since("3.0.0");
 }
 
 const BUSY_KEY: Refusal = Refusal::text("BUSYKEY Target key name already exists.");

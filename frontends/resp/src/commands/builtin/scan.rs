@@ -1,13 +1,16 @@
 //! SCAN, and the options and replies that HSCAN, SSCAN and ZSCAN share with it.
 
+use std::ops::RangeInclusive;
+
 use ferrokit_engine::Entry;
 use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::{Categories, Flags, Outcome};
-use ferrokit_protocol::{Protocol, Reply};
+use ferrokit_protocol::{Command, Protocol, Reply};
 use ferrokit_redis::paged_strings::StringHead;
 use ferrokit_redis::refusal::unless_damaged;
 use ferrokit_redis::types::KeyType;
 use ferrokit_redis::{Refusal, Type, glob};
+use ferrokit_slots::{Slot, slot_of};
 
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
@@ -35,23 +38,30 @@ pub(super) fn declare(commands: &mut Commands) {
         .changed("6.0.0", "`TYPE` filters by type of value.");
 }
 
-struct ScanOptions<'c> {
+pub(super) struct ScanOptions<'c> {
     pattern: Option<&'c [u8]>,
     budget: usize,
     /// The name of the type of values.
     kind: Option<&'c [u8]>,
     has_values: bool,
+    slots: Option<RangeInclusive<Slot>>,
 }
 
 impl Default for ScanOptions<'_> {
     fn default() -> Self {
-        Self { pattern: None, budget: COUNT, kind: None, has_values: true }
+        Self { pattern: None, budget: COUNT, kind: None, has_values: true, slots: None }
     }
 }
 
 impl ScanOptions<'_> {
+    /// These options, for the keys of some slots.
+    pub(super) fn within(self, slots: RangeInclusive<Slot>) -> Self {
+        Self { slots: Some(slots), ..self }
+    }
+
     fn wants_key(&self, key: &[u8]) -> bool {
         self.pattern.is_none_or(|pattern| glob::matches(pattern, key))
+            && self.slots.as_ref().is_none_or(|slots| slots.contains(&slot_of(key)))
     }
 
     fn wants_type(&self, kind: KeyType) -> bool {
@@ -66,10 +76,15 @@ enum Scanned {
     Elements(Type),
 }
 
-fn parse<'c>(cx: &Context<'c>, scanned: Scanned) -> Result<ScanOptions<'c>, Refusal> {
+/// The options of SCAN, which follow the cursor.
+pub(super) fn parse_options(args: Command<'_>) -> Result<ScanOptions<'_>, Refusal> {
+    parse(args, Scanned::Keys)
+}
+
+fn parse(args: Command<'_>, scanned: Scanned) -> Result<ScanOptions<'_>, Refusal> {
     let mut index = if scanned == Scanned::Keys { 2 } else { 3 };
     let mut options = ScanOptions::default();
-    while let Some(option) = cx.args.get(index) {
+    while let Some(option) = args.get(index) {
         if option.eq_ignore_ascii_case(b"novalues") {
             if scanned != Scanned::Elements(Type::Hash) {
                 return Err(Refusal::text("ERR NOVALUES option can only be used in HSCAN"));
@@ -78,9 +93,15 @@ fn parse<'c>(cx: &Context<'c>, scanned: Scanned) -> Result<ScanOptions<'c>, Refu
             index += 1;
             continue;
         }
-        let value = cx.args.get(index + 1).ok_or(Refusal::SYNTAX)?;
+        if option.eq_ignore_ascii_case(b"noscores") && scanned == Scanned::Elements(Type::SortedSet)
+        {
+            options.has_values = false;
+            index += 1;
+            continue;
+        }
+        let value = args.get(index + 1).ok_or(Refusal::SYNTAX)?;
         if option.eq_ignore_ascii_case(b"count") {
-            let count = cx.args.integer(index + 1)?;
+            let count = args.integer(index + 1)?;
             if count < 1 {
                 return Err(Refusal::SYNTAX);
             }
@@ -107,25 +128,35 @@ fn cursor_number(text: &[u8]) -> Option<u64> {
 
 async fn scan(cx: &mut Context<'_>) -> Outcome {
     let from = cursor_number(cx.args.at(1)).ok_or(INVALID_CURSOR)?;
-    let options = parse(cx, Scanned::Keys)?;
+    let options = parse_options(cx.args)?;
     let step = list(cx, from, &options).await?;
-    if step.keys.has_overflowed() {
-        cx.reply.overflow();
-    }
-    cx.reply.array(2);
-    cx.reply.bulk(step.next.to_string().as_bytes());
-    cx.reply.array(step.count);
-    cx.reply.raw(step.keys.unsent());
+    step.write(cx.reply, &step.next.to_string());
     Ok(())
 }
 
 /// The result of one step.
-struct Step {
+pub(super) struct Step {
     /// The next cursor.
-    next: u64,
+    pub(super) next: u64,
     /// The encoded keys.
     keys: Reply,
     count: usize,
+}
+
+impl Step {
+    pub(super) fn empty() -> Self {
+        Self { next: 0, keys: Reply::default(), count: 0 }
+    }
+
+    pub(super) fn write(&self, reply: &mut Reply, cursor: &str) {
+        if self.keys.has_overflowed() {
+            reply.overflow();
+        }
+        reply.array(2);
+        reply.bulk(cursor.as_bytes());
+        reply.array(self.count);
+        reply.raw(self.keys.unsent());
+    }
 }
 
 /// Lists keys from a cursor on. It returns fewer than asked for if they are large.
@@ -133,7 +164,11 @@ struct Step {
 /// A visitor cannot end a step early. So a step that finds too much is discarded and repeated with
 /// the number of entries that fitted, which is at least one. Each try is at most half as long as
 /// the one before.
-async fn list(cx: &mut Context<'_>, from: u64, options: &ScanOptions<'_>) -> Result<Step, Refusal> {
+pub(super) async fn list(
+    cx: &mut Context<'_>,
+    from: u64,
+    options: &ScanOptions<'_>,
+) -> Result<Step, Refusal> {
     let limits = &cx.services.limits;
     let is_hidden = hidden_keys(cx.session);
     let mut budget = options.budget;
@@ -181,7 +216,7 @@ async fn list(cx: &mut Context<'_>, from: u64, options: &ScanOptions<'_>) -> Res
 pub(super) struct ElementScan<'c> {
     pub(super) cursor: u64,
     pub(super) count: usize,
-    /// `false` with NOVALUES.
+    /// `false` with NOVALUES or NOSCORES.
     pub(super) has_values: bool,
     pattern: Option<&'c [u8]>,
     /// Where the reply begins, and how many strings it has.
@@ -192,7 +227,7 @@ pub(super) struct ElementScan<'c> {
 impl<'c> ElementScan<'c> {
     pub(super) async fn parse(cx: &mut Context<'c>, kind: Type) -> Result<Self, Refusal> {
         let cursor = cursor_number(cx.args.at(2)).ok_or(INVALID_CURSOR)?;
-        let options = match parse(cx, Scanned::Elements(kind)) {
+        let options = match parse(cx.args, Scanned::Elements(kind)) {
             Ok(options) => options,
             // As in Redis, an absent key and a wrong type go before wrong options.
             Err(refusal) => match cx.db.key_info(cx.args.at(1)).await? {

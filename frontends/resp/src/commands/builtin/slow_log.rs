@@ -1,13 +1,14 @@
-//! SLOWLOG: the last slow commands.
+//! SLOWLOG and COMMANDLOG: the last slow commands, and those with a large request or reply.
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Categories, Flags, Outcome};
-use ferrokit_protocol::parse_integer;
+use ferrokit_protocol::{Reply, parse_integer};
 use ferrokit_redis::Refusal;
 
 use super::help;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
+use crate::statistics::SlowLog;
 
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("server", Categories::empty());
@@ -28,59 +29,127 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("6.2.0");
     group
-        .immediate("slowlog|len", Exactly(2), len)
+        .immediate("slowlog|len", Exactly(2), |cx| len(&cx.services.statistics.slow_log, cx.reply))
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .tips(&["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"])
         .summary("Counts the slow commands on record.")
         .complexity("O(1)")
         .since("2.2.12");
     group
-        .immediate("slowlog|reset", Exactly(2), reset)
+        .immediate("slowlog|reset", Exactly(2), |cx| {
+            reset(&cx.services.statistics.slow_log, cx.reply)
+        })
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .summary("Forgets the slow commands on record.")
         .complexity("O(N) where N is the number of entries in the slowlog")
         .since("2.2.12");
+    declare_command_log(commands);
+}
+
+fn declare_command_log(commands: &mut Commands) {
+    const TYPE: &str = "type(slow=SLOW|large-request=LARGE-REQUEST|large-reply=LARGE-REPLY)";
+    let mut group = commands.group("server", Categories::empty());
+    group
+        .container("commandlog")
+        .summary("Shows the commands that were slow, or had a large request or reply.")
+        .since("8.1.0");
+    group
+        .immediate("commandlog|get", Exactly(4), |cx| {
+            let count = count_of(cx.args.at(2))?;
+            write_newest(named_log(cx, 3)?, count, cx.reply)
+        })
+        .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
+        .tips(&["request_policy:all_nodes", "nondeterministic_output"])
+        .summary("Lists the latest commands of a log.")
+        .arguments(
+            "count:integer type(slow=SLOW|large-request=LARGE-REQUEST|large-reply=LARGE-REPLY)",
+        )
+        .complexity("O(N) where N is the number of entries returned")
+        .since("8.1.0");
+    group
+        .immediate("commandlog|help", Exactly(2), help::show)
+        .flags(Flags::LOADING | Flags::STALE)
+        .summary("Lists the subcommands and what each is for.")
+        .complexity("O(1)")
+        .since("8.1.0");
+    group
+        .immediate("commandlog|len", Exactly(3), |cx| len(named_log(cx, 2)?, cx.reply))
+        .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
+        .tips(&["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"])
+        .summary("Counts the commands of a log.")
+        .arguments(TYPE)
+        .complexity("O(1)")
+        .since("8.1.0");
+    group
+        .immediate("commandlog|reset", Exactly(3), |cx| reset(named_log(cx, 2)?, cx.reply))
+        .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .summary("Forgets the commands of a log.")
+        .arguments(TYPE)
+        .complexity("O(N) where N is the number of entries in the log")
+        .since("8.1.0");
+}
+
+fn named_log<'c>(cx: &Context<'c>, index: usize) -> Result<&'c SlowLog, Refusal> {
+    let statistics = &cx.services.statistics;
+    match cx.args.at(index).to_ascii_lowercase().as_slice() {
+        b"slow" => Ok(&statistics.slow_log),
+        b"large-request" => Ok(&statistics.large_requests),
+        b"large-reply" => Ok(&statistics.large_replies),
+        _ => Err(Refusal::text(
+            "ERR type should be one of the following: slow, large-request, large-reply",
+        )),
+    }
 }
 
 /// The default count of SLOWLOG GET.
 const SHOWN: usize = 10;
 
-/// `SLOWLOG GET [count]`. A count of -1 means all.
+/// `SLOWLOG GET [count]`.
 fn get(cx: &mut Context<'_>) -> Outcome {
     let count = match (cx.args.get(2), cx.args.len()) {
         (None, _) => SHOWN,
-        (Some(count), 3) => match parse_integer(count) {
-            Some(-1) => usize::MAX,
-            count => count
-                .and_then(|count| usize::try_from(count).ok())
-                .ok_or(Refusal::text("ERR count should be greater than or equal to -1"))?,
-        },
+        (Some(count), 3) => count_of(count)?,
         _ => return Err(help::wrong_subcommand(cx, "SLOWLOG")),
     };
-    let newest = cx.services.statistics.slow_log.newest(count);
+    write_newest(&cx.services.statistics.slow_log, count, cx.reply)
+}
+
+/// A count of -1 means all.
+fn count_of(text: &[u8]) -> Result<usize, Refusal> {
+    match parse_integer(text) {
+        Some(-1) => Ok(usize::MAX),
+        count => count
+            .and_then(|count| usize::try_from(count).ok())
+            .ok_or(Refusal::text("ERR count should be greater than or equal to -1")),
+    }
+}
+
+fn write_newest(log: &SlowLog, count: usize, reply: &mut Reply) -> Outcome {
+    let newest = log.newest(count);
     let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
-    cx.reply.array(newest.len());
+    reply.array(newest.len());
     for command in newest {
-        cx.reply.array(6);
-        cx.reply.integer(number(command.id));
-        cx.reply.integer(number(command.at_secs));
-        cx.reply.integer(number(command.micros));
-        cx.reply.array(command.arguments.len());
-        command.arguments.iter().for_each(|argument| cx.reply.bulk(argument));
-        cx.reply.bulk(command.client.as_bytes());
-        cx.reply.bulk(command.client_name.as_bytes());
+        reply.array(6);
+        reply.integer(number(command.id));
+        reply.integer(number(command.at_secs));
+        reply.integer(number(command.amount));
+        reply.array(command.arguments.len());
+        command.arguments.iter().for_each(|argument| reply.bulk(argument));
+        reply.bulk(command.client.as_bytes());
+        reply.bulk(command.client_name.as_bytes());
     }
     Ok(())
 }
 
-fn len(cx: &mut Context<'_>) -> Outcome {
-    cx.reply.count(cx.services.statistics.slow_log.len());
+fn len(log: &SlowLog, reply: &mut Reply) -> Outcome {
+    reply.count(log.len());
     Ok(())
 }
 
-fn reset(cx: &mut Context<'_>) -> Outcome {
-    cx.services.statistics.slow_log.clear();
-    cx.reply.ok();
+fn reset(log: &SlowLog, reply: &mut Reply) -> Outcome {
+    log.clear();
+    reply.ok();
     Ok(())
 }

@@ -52,7 +52,7 @@ fn slots_in(args: Command<'_>) -> Result<SlotSet> {
 }
 
 /// Keys are stored without their slots, so this takes a sweep.
-async fn remove_keys(mut db: Db<'_>, slots: &SlotSet) -> Outcome {
+pub(super) async fn remove_keys(mut db: Db<'_>, slots: &SlotSet) -> Outcome {
     let mut cursor = Some(SweepCursor::start());
     while let Some(from) = cursor {
         let mut keys = Vec::new();

@@ -226,11 +226,22 @@ impl KeyEvents {
         (b'e', 1 << 9),
         (b't', 1 << 10),
         (b'd', 1 << 13),
+        (b'a', 1 << 12),
     ];
-    const NEW: (u8, u32) = (b'n', 1 << 14);
-    const OTHERS: &'static [(u8, u32)] = &[(b'K', 1), (b'E', 1 << 1), (b'm', 1 << 11)];
-    /// `A`: all but misses and new keys.
-    const ALL: u32 = 0b10_0111_1111_1100;
+    const OTHERS: &'static [(u8, u32)] = &[
+        (b'n', 1 << 14),
+        (b'o', 1 << 15),
+        (b'c', 1 << 16),
+        (b'K', 1),
+        (b'E', 1 << 1),
+        (b'm', 1 << 11),
+        (b'S', 1 << 17),
+        (b'T', 1 << 18),
+        (b'I', 1 << 19),
+        (b'V', 1 << 20),
+    ];
+    /// `A`: all of the classes.
+    const ALL: u32 = 0b11_0111_1111_1100;
 }
 
 impl ListValue for KeyEvents {
@@ -238,13 +249,15 @@ impl ListValue for KeyEvents {
 
     fn parse(words: &[&[u8]]) -> Result<Self, Problem> {
         let mut bits = 0;
-        let known = || Self::CLASSES.iter().chain(Self::OTHERS).chain([&Self::NEW]);
+        let known = || Self::CLASSES.iter().chain(Self::OTHERS);
         for &letter in super::value::only(words)? {
             bits |= match known().find(|(known, _)| *known == letter) {
                 Some((_, bit)) => *bit,
                 None if letter == b'A' => Self::ALL,
                 None => {
-                    return Err("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".into());
+                    return Err(
+                        "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.".into()
+                    );
                 }
             };
         }
@@ -254,7 +267,7 @@ impl ListValue for KeyEvents {
     fn show(&self) -> String {
         let is_all = self.0 & Self::ALL == Self::ALL;
         let classes = if is_all { &[(b'A', Self::ALL)] } else { Self::CLASSES };
-        let letters = classes.iter().chain([&Self::NEW]).chain(Self::OTHERS);
+        let letters = classes.iter().chain(Self::OTHERS);
         letters.filter(|(_, bit)| self.0 & bit != 0).map(|(it, _)| char::from(*it)).collect()
     }
 }

@@ -1,6 +1,7 @@
 //! All parameters, one row each. Flags, environment, files, CONFIG and the manual are derived from
 //! this table.
 
+use ferrokit_redis::streams::Retention;
 use ferrokit_redis::{EncodingLimit, EvictionPolicy};
 
 use super::change::{Change, Subsystem};
@@ -314,6 +315,12 @@ settings! {
     /// The most entries of such a unit; 0: no limit.
     "stream-node-max-entries" Change::Applied(Subsystem::EncodingLimits), stream_node_max_entries: Number =
         Number::new(EncodingLimit::StreamNodeEntries.default_value(), 0, EVER);
+    /// Seconds for which a stream remembers a message of `XADD ... IDMP`, unless XCFGSET says otherwise.
+    "stream-idmp-duration" Change::Applied(Subsystem::EncodingLimits), stream_idmp_duration: Number =
+        Number::new(Retention::DEFAULT.duration_secs as i64, 1, Retention::MAX.duration_secs as i64);
+    /// The most messages that it remembers of each producer.
+    "stream-idmp-maxsize" Change::Applied(Subsystem::EncodingLimits), stream_idmp_maxsize: Number =
+        Number::new(Retention::DEFAULT.messages_max as i64, 1, Retention::MAX.messages_max as i64);
 
     /// The events of keys that are published.
     "notify-keyspace-events" Change::Applied(Subsystem::KeyEvents), notify_keyspace_events: List<KeyEvents> =
@@ -329,6 +336,18 @@ settings! {
         Number::new(5000, 0, EVER);
     /// Commands the slow log keeps.
     "slowlog-max-len" / "commandlog-slow-execution-max-len" Change::AtOnce, slowlog_max_len: Number = Number::new(128, 0, EVER);
+    /// Bytes of a request above which its command is logged; -1: never.
+    "commandlog-request-larger-than" Change::AtOnce, commandlog_request_larger_than: Number =
+        Number::new(1 << 20, -1, EVER);
+    /// Commands that the log of large requests keeps.
+    "commandlog-large-request-max-len" Change::AtOnce, commandlog_large_request_max_len: Number =
+        Number::new(128, 0, EVER);
+    /// Bytes of a reply above which its command is logged; -1: never.
+    "commandlog-reply-larger-than" Change::AtOnce, commandlog_reply_larger_than: Number =
+        Number::new(1 << 20, -1, EVER);
+    /// Commands that the log of large replies keeps.
+    "commandlog-large-reply-max-len" Change::AtOnce, commandlog_large_reply_max_len: Number =
+        Number::new(128, 0, EVER);
     /// Milliseconds from which on an event is kept by the latency monitor; 0: none.
     "latency-monitor-threshold" Change::AtOnce, latency_monitor_threshold: Number =
         Number::new(0, 0, EVER);

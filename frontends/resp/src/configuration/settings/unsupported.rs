@@ -261,8 +261,6 @@ pub(super) static UNSUPPORTED: &[Unsupported] = &[
             "array-slice-size",
             "array-sparse-kmax",
             "array-sparse-kmin",
-            "stream-idmp-duration",
-            "stream-idmp-maxsize",
             "cluster-compatibility-sample-ratio",
             "extended-redis-compatibility",
             "debug-context",
@@ -306,15 +304,8 @@ pub(super) static UNSUPPORTED: &[Unsupported] = &[
         ..UNCHANGEABLE
     },
     Unsupported {
-        names: &[
-            "commandlog-large-reply-max-len",
-            "commandlog-large-request-max-len",
-            "commandlog-reply-larger-than",
-            "commandlog-request-larger-than",
-            "slowlog-entry-max-argc",
-            "slowlog-entry-max-string-len",
-        ],
-        why: "only slow commands are logged, with 32 arguments of 128 bytes at most",
+        names: &["slowlog-entry-max-argc", "slowlog-entry-max-string-len"],
+        why: "commands are logged with 32 arguments of 128 bytes at most",
         ..UNCHANGEABLE
     },
     Unsupported {

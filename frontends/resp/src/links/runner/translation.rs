@@ -12,8 +12,7 @@ const RENAMED: [(&str, &str); 4] = [
     ("ft._aliasaddifnx", "ft.aliasupdate"),
     ("ft._aliasdelifx", "ft.aliasdel"),
 ];
-/// The last two concern what a stream remembers of its producers, which an import drops too.
-const WITHOUT_EFFECT: [&str; 4] = ["ping", "replconf", "xcfgset", "xidmprecord"];
+const WITHOUT_EFFECT: [&str; 2] = ["ping", "replconf"];
 
 /// What runs here for a command of a primary.
 pub(super) enum Translation {
@@ -56,11 +55,10 @@ fn other<'w>(name: &'w str, words: impl IntoIterator<Item = &'w [u8]>) -> Transl
     Translation::Other(OwnedCommand::from_arguments([name.as_bytes()].into_iter().chain(words)))
 }
 
-/// XADD and XTRIM keep options that the primary has used up: the LIMIT of a trim that it has made
-/// exact, and the producer whose duplicates it has looked for.
+/// XADD and XTRIM keep the LIMIT of a trim that the primary has made exact.
 fn stream_write(args: Command<'_>) -> Translation {
     let mut limits = Vec::new();
-    let mut producer = 0..0;
+    let mut has_producer = false;
     let mut is_approximate = false;
     let mut next = 2;
     loop {
@@ -72,8 +70,8 @@ fn stream_write(args: Command<'_>) -> Translation {
             limits.extend([next, next + 1]);
             2
         } else if is("idmp") || is("idmpauto") {
-            producer = next..next + 2 + usize::from(is("idmp"));
-            producer.len()
+            has_producer = true;
+            2 + usize::from(is("idmp"))
         } else if ["nomkstream", "keepref", "delref", "acked"].into_iter().any(is) {
             1
         } else {
@@ -81,16 +79,16 @@ fn stream_write(args: Command<'_>) -> Translation {
         };
     }
     // A duplicate is passed on too. It has added nothing, and so has got no id.
-    if !producer.is_empty() && args.is(next, "*") {
+    if has_producer && args.is(next, "*") {
         return Translation::Nothing;
     }
     if is_approximate {
         limits.clear();
     }
-    if next > args.len() || limits.is_empty() && producer.is_empty() {
+    if next > args.len() || limits.is_empty() {
         return Translation::Same;
     }
-    let stays = |index: &usize| !producer.contains(index) && limits.binary_search(index).is_err();
+    let stays = |index: &usize| limits.binary_search(index).is_err();
     let words = (0..args.len()).filter(stays).map(|index| args.at(index));
     Translation::Other(OwnedCommand::from_arguments(words))
 }

@@ -33,7 +33,8 @@ An RDB file of Redis or Valkey that has the name already is kept as FILE.replace
 
   --format common        RDB 11, for Redis 7.2 and later and for Valkey (the default)
   --format redis         RDB 12, for Redis 7.4 and later; it has the expiries of hash fields
-  --format valkey        VALKEY080, for Valkey 9 and later; it has them too
+  --format redis-8.8     RDB 14, for Redis 8.8 and later; it also has arrays, and streams' producers
+  --format valkey        VALKEY080, for Valkey 9 and later; it has the expiries of hash fields
   --drop-field-expiries  In RDB 11, writes such fields as if they had no expiry
   --keep-module-values   Writes the values of modules, for a server with the same modules
   --skip-unsupported     Leaves out the keys that the file cannot hold
@@ -105,8 +106,9 @@ fn take_options(arguments: &mut Arguments) -> Result<SaveOptions> {
     let format = match arguments.value("--format")?.as_deref() {
         None | Some("common") => Format::Common,
         Some("redis") => Format::Redis,
+        Some("redis-8.8") => Format::Redis8_8,
         Some("valkey") => Format::Valkey,
-        Some(_) => return Err(arguments.refused("--format is common, redis or valkey")),
+        Some(_) => return Err(arguments.refused("--format is common, redis, redis-8.8 or valkey")),
     };
     let drops_field_expiries = arguments.flag("--drop-field-expiries");
     if drops_field_expiries && format != Format::Common {
@@ -149,6 +151,9 @@ fn unsupported(skipped: &Skipped) -> Error {
     if has(|reason| *reason == SkipReason::FieldExpiries) {
         message += "--format redis and --format valkey keep field expiries, ";
         message += "and --drop-field-expiries drops them\n";
+    }
+    if has(|reason| *reason == SkipReason::Array) {
+        message += "--format redis-8.8 keeps arrays\n";
     }
     if has(|reason| matches!(reason, SkipReason::Module(_))) {
         message += "--keep-module-values writes values that only these modules read\n";

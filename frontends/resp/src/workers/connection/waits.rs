@@ -82,6 +82,13 @@ impl Connection {
         loop {
             let rerouting =
                 self.state.session.routing.rerouting(services.cluster.as_ref(), was_served);
+            let delay = self.state.session.retries_after.take();
+            let is_due = async {
+                match delay {
+                    Some(delay) => tokio::time::sleep(delay).await,
+                    None => std::future::pending().await,
+                }
+            };
             let turn = async {
                 match &mut blocked.retry {
                     Some(retry) => retry.waiter.turn(services.store()).await,
@@ -95,6 +102,7 @@ impl Connection {
                 () = &mut over => break,
                 () = &mut acknowledged => break,
                 turn = turn => Some(turn),
+                () = is_due => Some(Ok(())),
                 () = rerouting => None,
             };
             let is_served = services.cluster.is_none() || self.serves(&blocked, tenure);
@@ -103,7 +111,8 @@ impl Connection {
                 blocked.reply = blocked.reply.unreachable();
                 break;
             }
-            let Some(turn) = turn.or(has_news.then_some(Ok(()))) else { continue };
+            let runs_again = has_news || delay.is_some();
+            let Some(turn) = turn.or(runs_again.then_some(Ok(()))) else { continue };
             let serial = self.state.session.routing.serial();
             if self.use_turn(turn, &mut blocked).await {
                 let is_cut = self.has_overflowed() || !self.confirm().await;

@@ -12,6 +12,7 @@ mod mistakes;
 mod moves;
 mod purges;
 mod routing;
+mod scanning;
 #[cfg(feature = "search")]
 mod search;
 mod slot_stats;

@@ -21,9 +21,9 @@ const SMALL_SETS: usize = 200;
 pub(super) const ORIGINALS: usize = 15;
 /// The keys that rows may change.
 pub(super) const KEYS: &[&str] = &[
-    "string", "blank", "number", "sketch", "list", "job", "hash", "set", "set2", "zset", "zset2",
-    "words", "later", "geo", "stream", "event", "session", "document", "series", "peaks", "gauge",
-    "vectors", "titles",
+    "array", "string", "blank", "number", "sketch", "list", "job", "hash", "set", "set2", "zset",
+    "zset2", "words", "later", "geo", "stream", "event", "session", "document", "series", "peaks",
+    "gauge", "vectors", "titles",
 ];
 /// The keys that are absent at the start of each row.
 pub(super) const ABSENT_KEYS: &[&str] = &["new", "queue", "ranking"];
@@ -133,6 +133,7 @@ impl Ballast {
              SET number 1
              PFADD sketch a b
              RPUSH list a b c {long}{members} x y z
+             ARINSERT array 1 2 3 {long}{members} y z
              RPUSH job {long}
              HSET hash a 1 b 2 long {long}{fields}
              HSETEX session EX 5000 FIELDS {field_count} a 1 b 2 long {long}{fields}

@@ -7,7 +7,7 @@ use ferrokit_redis::rdb::{self, Format, LoadOptions, RdbError, SaveOptions, Skip
 use ferrokit_redis::{Store, dump};
 use ferrokit_storage::sim::SimMachine;
 
-use super::{LIBRARY, assert_equal, filled, fixture, load, save};
+use super::{LIBRARY, assert_equal, comparison, filled, fixture, load, printed, run_all, save};
 use crate::support::{Client, TestServer, Value};
 
 /// 4,000,000,001,000 milliseconds.
@@ -75,20 +75,46 @@ fn what_only_redis_8_has_is_named_or_converted() {
     let report = load(server.server.store(), &fixture("redis-8.8-extras")).unwrap();
     let mut skipped: Vec<String> = report.skipped.listed.iter().map(ToString::to_string).collect();
     skipped.sort_unstable();
-    assert_eq!(
-        skipped,
-        [
-            "database 0, key \"array\": it is an array",
-            "database 0, key \"ring\": it is an array",
-            "database 0, key \"vectors\": it has the type 'vectorset' of a module",
-        ]
-    );
+    assert_eq!(skipped, ["database 0, key \"vectors\": it has the type 'vectorset' of a module"]);
     let mut client = server.client();
-    assert_eq!(client.scan(""), ["plain", "produced", "released"]);
+    assert_eq!(client.scan(""), ["array", "plain", "produced", "released", "ring"]);
     let pending = client.ask("XPENDING released group - + 9");
     let owners: Vec<&str> = pending.array().iter().map(|it| it.array()[1].text()).collect();
     assert_eq!(owners, ["", "ann"]);
     client.check("XCLAIM released group bob 1000000000000 1-1 2-1 JUSTID", "*1\r\n$3\r\n1-1\r\n");
+}
+
+#[test]
+fn arrays_producers_and_released_entries_survive_the_format_of_redis_8_8() {
+    let original = TestServer::on("memory:");
+    load(original.server.store(), &fixture("redis-8.8-extras")).unwrap();
+    let mut client = original.client();
+    run_all(&mut client, (0..3000).map(|number| format!("ARSET long {number}000 {number:0100}")));
+    let id = client.ask("XADD released IDMP producer message * a 1");
+    let (file, _) = save(
+        original.server.store(),
+        SaveOptions { format: Format::Redis8_8, ..SaveOptions::default() },
+    );
+    let copy = TestServer::on("memory:");
+    load(copy.server.store(), &file).unwrap();
+    assert_equal(original.server.port(), copy.server.port());
+    let mut loaded = copy.client();
+    assert_eq!(loaded.ask("XINFO STREAM released FULL"), client.ask("XINFO STREAM released FULL"));
+    assert_eq!(loaded.ask("XADD released IDMP producer message * a 1"), id);
+    loaded.check("ARSET long 2999000 changed", ":0\r\n");
+    let differences =
+        printed(&comparison(original.server.port(), copy.server.port(), &["--pause", "1"]), 1);
+    assert!(differences.contains("key \"long\": the elements differ"), "{differences}");
+
+    // In an older format, a consumer without a name has the released entry.
+    let (file, saved) = save(
+        original.server.store(),
+        SaveOptions { skips_unsupported: true, ..SaveOptions::default() },
+    );
+    assert!(saved.skipped.count == 3 && saved.skipped.listed[0].reason == SkipReason::Array);
+    let older = TestServer::on("memory:");
+    load(older.server.store(), &file).unwrap();
+    assert_eq!(older.client().ask("XINFO CONSUMERS released group").array().len(), 2);
 }
 
 #[test]

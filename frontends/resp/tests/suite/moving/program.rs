@@ -115,11 +115,11 @@ fn a_failed_import_leaves_an_empty_store() {
         1,
         &format!("damaged at offset {}: the checksum", damaged.len() - 8),
     );
-    place.expect("import extras", 1, "database 0, key \"array\": it is an array");
+    place.expect("import extras", 1, "database 0, key \"vectors\": it has the type");
     place.expect("import library", 1, "the library \"#!lua name=bad\" does not load");
     place.expect("import extras --engine memory:", 1, "keeps nothing");
     place.expect("export out.rdb", 0, "exported 0 keys and 0 libraries");
-    place.expect("import extras --skip-unsupported", 0, "left out 3 keys");
+    place.expect("import extras --skip-unsupported", 0, "left out 1 key");
 }
 
 #[test]

@@ -44,6 +44,19 @@ fn the_options_that_a_primary_has_used_up_have_no_effect() {
 }
 
 #[test]
+fn the_messages_of_producers_are_remembered_as_the_primary_says() {
+    // The primary had forgotten the first message when the second came.
+    let sent = "XADD s IDMP p one 9000000000000-0 a 1\nXADD s IDMP p one 9000000000000-1 a 2
+        XIDMPRECORD s p two 9000000000000-1\nXIDMPRECORD s p two 9000000000000-0";
+    let known = [
+        ("XADD s IDMP p one * a 3", "9000000000000-1"),
+        ("XADD s IDMP p two * a 3", "9000000000000-0"),
+        ("XLEN s", "2"),
+    ];
+    check(sent, &known);
+}
+
+#[test]
 fn slots_that_have_moved_away_lose_their_keys() {
     let many: String = (0..1500).map(|number| format!("SET {{a}}{number} 1\n")).collect();
     let sent = "MSET {b} 1 {c} 1 stays 1\nSELECT 2\nMSET {b} 1 {c} 1\nSELECT 0
@@ -140,7 +153,7 @@ fn an_increment_without_a_time_gets_the_present() {
 fn clients_cannot_use_these_forms_and_malformed_ones_are_named() {
     let server = TestServer::on("memory:");
     for request in
-        ["TRIMSLOTS RANGES 1 0 16383", "XTRIM s MAXLEN = 1 LIMIT 1", "XADD s IDMPAUTO p * a 1"]
+        ["TRIMSLOTS RANGES 1 0 16383", "XTRIM s MAXLEN = 1 LIMIT 1", "XADD s IDMPAUTO p 1-1 a 1"]
     {
         assert!(matches!(server.client().ask(request), Value::Error(_)), "{request}");
     }
@@ -148,7 +161,7 @@ fn clients_cannot_use_these_forms_and_malformed_ones_are_named() {
         "TRIMSLOTS RANGES 2 0 1",
         "CLUSTER FLUSHSLOT 16384",
         "XTRIM s MAXLEN 1 LIMIT",
-        "ARSET a 0 x",
+        "ARSET a x 0",
     ] {
         place_with(sent).expect("import sent.aof", 1, "fails here");
     }

@@ -1,9 +1,10 @@
 //! CLIENT: the subcommands that a client applies to itself.
 
+mod filter;
 pub(super) mod peers;
 pub(crate) mod tracking;
 
-use ferrokit_module::Arity::Exactly;
+use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_redis::Refusal;
 
@@ -25,6 +26,17 @@ pub(super) fn declare(commands: &mut Commands) {
         .container("client")
         .summary("Looks after connections: this one and those of other clients.")
         .since("2.4.0");
+    group
+        .treated(Treatment::KEEPS_CACHING)
+        .immediate("client|capa", AtLeast(3), capabilities)
+        .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE | Flags::ALLOW_BUSY)
+        .categories(Categories::CONNECTION)
+        .summary(
+            "Tells what this client can do. With `redirect`, a replica sends it to the primary.",
+        )
+        .arguments("capability:string...")
+        .complexity("O(1)")
+        .since("8.0.0");
     group
         .treated(Treatment::KEEPS_CACHING)
         .immediate("client|getname", Exactly(2), get_name)
@@ -147,6 +159,15 @@ fn set_info(cx: &mut Context<'_>) -> Outcome {
             identity.library_version = value;
         }
     });
+    cx.reply.ok();
+    Ok(())
+}
+
+/// A client may announce more than a server knows, so other words are no error.
+fn capabilities(cx: &mut Context<'_>) -> Outcome {
+    if cx.args.from(2).any(|word| word.eq_ignore_ascii_case(b"redirect")) {
+        cx.session.client.add_flags(ClientFlags::FOLLOWS_REDIRECTS);
+    }
     cx.reply.ok();
     Ok(())
 }

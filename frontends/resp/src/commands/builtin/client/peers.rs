@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Categories, Flags, Outcome};
-use ferrokit_protocol::shown;
 use ferrokit_redis::Refusal;
 
-use crate::access::user::User;
+use super::filter::Filter;
 use crate::clients::client::{Client, Ending};
 use crate::clients::line::LastCommand;
 use crate::clients::pause::Paused;
@@ -18,7 +17,6 @@ use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::entry::Treatment;
 use crate::commands::services::Services;
-use crate::configuration::settings::output_limits::Class;
 
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("connection", Categories::CONNECTION);
@@ -37,11 +35,19 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Disconnects the clients that match a filter.")
         .arguments(
             "filter(old-format:string\"ip:port\"!2.8.12|\
-                 new-format([client-id:integer=ID@2.8.12]|[client-type=TYPE(normal=normal|\
+                 new-format([client-id:integer=ID...@2.8.12]|[client-type=TYPE(normal=normal|\
                  master=master@3.2.0|slave=slave|replica=replica@5.0.0|pubsub=pubsub)@2.8.12]|\
                  [username:string=USER]|[addr:string=ADDR\"ip:port\"]|\
                  [laddr:string=LADDR\"ip:port\"@6.2.0]|[skipme=SKIPME(yes=YES|no=NO)]|\
-                 [maxage:integer=MAXAGE@7.4.0])...)",
+                 [maxage:integer=MAXAGE@7.4.0]|\
+                 [idle:integer=IDLE]|[name:string=NAME]|[flags:string=FLAGS]|\
+                 [lib-name:string=LIB-NAME]|[lib-ver:string=LIB-VER]|[db:integer=DB]|\
+                 [capa:string=CAPA]|[ip:string=IP]|[not-id:integer=NOT-ID...]|\
+                 [not-type:string=NOT-TYPE]|[not-user:string=NOT-USER]|\
+                 [not-addr:string=NOT-ADDR]|[not-laddr:string=NOT-LADDR]|\
+                 [not-name:string=NOT-NAME]|[not-flags:string=NOT-FLAGS]|\
+                 [not-lib-name:string=NOT-LIB-NAME]|[not-lib-ver:string=NOT-LIB-VER]|\
+                 [not-db:integer=NOT-DB]|[not-capa:string=NOT-CAPA]|[not-ip:string=NOT-IP])...)",
         )
         .complexity("O(N) where N is the number of client connections")
         .since("2.4.0")
@@ -59,7 +65,17 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Describes all connections, one a line.")
         .arguments(
             "[client-type=TYPE(normal=normal|master=master|replica=replica|\
-                 pubsub=pubsub)@5.0.0] [client-id:integer=ID...@6.2.0]",
+                 pubsub=pubsub)@5.0.0] [client-id:integer=ID...@6.2.0] \
+                 [username:string=USER] [addr:string=ADDR] [laddr:string=LADDR] \
+                 [skipme=SKIPME(yes=YES|no=NO)] [maxage:integer=MAXAGE] [idle:integer=IDLE] \
+                 [name:string=NAME] [flags:string=FLAGS] [lib-name:string=LIB-NAME] \
+                 [lib-ver:string=LIB-VER] [db:integer=DB] [capa:string=CAPA] [ip:string=IP] \
+                 [not-id:integer=NOT-ID...] [not-type:string=NOT-TYPE] \
+                 [not-user:string=NOT-USER] [not-addr:string=NOT-ADDR] \
+                 [not-laddr:string=NOT-LADDR] [not-name:string=NOT-NAME] \
+                 [not-flags:string=NOT-FLAGS] [not-lib-name:string=NOT-LIB-NAME] \
+                 [not-lib-ver:string=NOT-LIB-VER] [not-db:integer=NOT-DB] \
+                 [not-capa:string=NOT-CAPA] [not-ip:string=NOT-IP]",
         )
         .complexity("O(N) where N is the number of client connections")
         .since("2.4.0")
@@ -115,44 +131,11 @@ fn info(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-/// Parses a type of clients. It is a class of clients, or `None` for `MASTER`.
-fn client_type(name: &[u8]) -> Result<Option<Class>, Refusal> {
-    if name.eq_ignore_ascii_case(b"master") {
-        return Ok(None);
-    }
-    Class::from_name(name)
-        .map(Some)
-        .ok_or_else(|| Refusal::Text(format!("ERR Unknown client type '{}'", shown(name)).into()))
-}
-
-/// `CLIENT LIST [TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID id ...]`.
 fn list(cx: &mut Context<'_>) -> Outcome {
-    let mut ids = None;
-    let mut class = None;
-    match cx.args.get(2) {
-        None => {}
-        Some(option) if option.eq_ignore_ascii_case(b"type") && cx.args.len() == 4 => {
-            class = Some(client_type(cx.args.at(3))?);
-        }
-        Some(option) if option.eq_ignore_ascii_case(b"id") && cx.args.len() > 3 => {
-            let mut wanted = Vec::new();
-            for index in 3..cx.args.len() {
-                let id =
-                    cx.args.integer(index).map_err(|_| Refusal::text("ERR Invalid client ID"))?;
-                // No client has a negative id.
-                wanted.extend(u64::try_from(id));
-            }
-            ids = Some(wanted);
-        }
-        Some(_) => return Err(Refusal::SYNTAX),
-    }
+    let filter = Filter::parse(cx, |id| id.ok_or(Refusal::text("ERR Invalid client ID")))?;
     let mut lines = String::new();
-    for client in live(cx.services) {
-        let is_asked = ids.as_ref().is_none_or(|ids| ids.contains(&client.id))
-            && class.is_none_or(|class| class == client.listed_class());
-        if is_asked {
-            describe(cx, &client, &mut lines);
-        }
+    for client in live(cx.services).filter(|client| filter.admits(client, cx.session.client.id)) {
+        describe(cx, &client, &mut lines);
     }
     cx.reply.verbatim(&lines);
     Ok(())
@@ -163,81 +146,15 @@ fn live(services: &Services) -> impl Iterator<Item = Arc<Client>> + use<> {
     services.clients.table.all().into_iter().filter(|client| client.ending() != Ending::Cut)
 }
 
-/// The clients that CLIENT KILL disconnects.
-#[derive(Default)]
-struct Filter<'f> {
-    id: Option<u64>,
-    class: Option<Option<Class>>,
-    peer: Option<&'f [u8]>,
-    local: Option<&'f [u8]>,
-    user: Option<Arc<User>>,
-    /// The latest uptime at which a client has connected. `Some(None)` is before the start.
-    connected_by: Option<Option<u64>>,
-    spares_self: bool,
-}
-
-impl<'f> Filter<'f> {
-    /// Parses pairs of options and values.
-    fn parse(cx: &Context<'f>) -> Result<Self, Refusal> {
-        let mut filter = Self { spares_self: true, ..Self::default() };
-        let mut index = 2;
-        while let Some(option) = cx.args.get(index) {
-            let value = cx.args.get(index + 1).ok_or(Refusal::SYNTAX)?;
-            match option.to_ascii_lowercase().as_slice() {
-                b"id" => {
-                    let id = cx.args.integer(index + 1).ok().filter(|id| *id > 0);
-                    let id = id.ok_or(Refusal::text("ERR client-id should be greater than 0"))?;
-                    filter.id = Some(id.unsigned_abs());
-                }
-                b"type" => filter.class = Some(client_type(value)?),
-                b"addr" => filter.peer = Some(value),
-                b"laddr" => filter.local = Some(value),
-                b"user" => {
-                    let unknown =
-                        || Refusal::Text(format!("ERR No such user '{}'", shown(value)).into());
-                    filter.user = Some(cx.services.access.users.get(value).ok_or_else(unknown)?);
-                }
-                b"maxage" => {
-                    let invalid = Refusal::text("ERR maxage is not an integer or out of range");
-                    cx.args.integer(index + 1).map_err(|_| invalid)?;
-                    let age =
-                        cx.args.at_least(index + 1, 1, "ERR maxage should be greater than 0")?;
-                    filter.connected_by =
-                        Some(cx.services.instance.uptime().checked_sub(age as u64));
-                }
-                b"skipme" => {
-                    filter.spares_self = match value.to_ascii_lowercase().as_slice() {
-                        b"yes" => true,
-                        b"no" => false,
-                        _ => return Err(Refusal::SYNTAX),
-                    };
-                }
-                _ => return Err(Refusal::SYNTAX),
-            }
-            index += 2;
-        }
-        Ok(filter)
-    }
-
-    fn admits(&self, client: &Client, own_id: u64) -> bool {
-        self.id.is_none_or(|id| id == client.id)
-            && self.class.is_none_or(|class| class == client.listed_class())
-            && self.peer.is_none_or(|peer| client.peer.to_string().as_bytes() == peer)
-            && self.local.is_none_or(|local| client.local.to_string().as_bytes() == local)
-            && self.user.as_ref().is_none_or(|user| client.belongs_to(user))
-            && self.connected_by.is_none_or(|latest| Some(client.connected_at) <= latest)
-            && !(self.spares_self && client.id == own_id)
-    }
-}
-
-/// CLIENT KILL address, or by options: ID, TYPE, USER, ADDR, LADDR, SKIPME, MAXAGE.
+/// CLIENT KILL with an address, or with the options of a filter.
 fn kill(cx: &mut Context<'_>) -> Outcome {
     let is_old_form = cx.args.len() == 3;
-    let filter = if is_old_form {
-        Filter { peer: Some(cx.args.at(2)), ..Filter::default() }
-    } else {
-        Filter::parse(cx)?
+    let check_id = |id: Option<i64>| {
+        id.filter(|id| *id > 0).ok_or(Refusal::text("ERR client-id should be greater than 0"))
     };
+    let mut filter =
+        if is_old_form { Filter::of_peer(cx.args.at(2)) } else { Filter::parse(cx, check_id)? };
+    filter.spares_self.get_or_insert(true);
     let own_id = cx.session.client.id;
     let mut killed = 0;
     for client in live(cx.services).filter(|client| filter.admits(client, own_id)) {

@@ -6,10 +6,12 @@
 //! | `slots` | the keys of slots, their owners and their moves |
 //! | `slot_stats` | the size and the load of slots |
 //! | `restoring` | takes the keys of a backup |
+//! | `scanning` | lists the keys of all shards |
 //! | `servers` | meeting, replicating, failing over and leaving |
 
 mod describing;
 mod restoring;
+mod scanning;
 mod servers;
 mod slot_stats;
 mod slots;
@@ -25,6 +27,7 @@ use ferrokit_slots::wire::request::Order;
 use ferrokit_slots::{Agent, MapError, View};
 
 pub(super) use self::servers::follow_source;
+pub(super) use self::slots::slot_at;
 use super::help;
 use crate::clients::client::ClientFlags;
 use crate::cluster::Clustering;
@@ -72,6 +75,7 @@ pub(super) fn declare(commands: &mut Commands) {
     slots::declare(&mut group);
     slot_stats::declare(&mut group);
     restoring::declare(&mut group);
+    scanning::declare(&mut group);
     servers::declare(&mut group);
 }
 
@@ -83,7 +87,9 @@ fn asking(cx: &mut Context<'_>) -> Outcome {
 }
 
 fn set_read_only(cx: &mut Context<'_>, is_read_only: bool) -> Outcome {
-    clustering(cx)?;
+    if !cx.session.client.is(ClientFlags::FOLLOWS_REDIRECTS) {
+        clustering(cx)?;
+    }
     cx.session.client.set_flag(ClientFlags::READ_ONLY, is_read_only);
     cx.reply.ok();
     Ok(())

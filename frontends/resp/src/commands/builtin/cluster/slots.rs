@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ferrokit_engine::KeyspaceId;
 use ferrokit_module::Arity::{AtLeast, Exactly};
-use ferrokit_module::{Flags, Outcome};
+use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::{parse_integer, shown};
 use ferrokit_redis::{Refusal, Result};
 use ferrokit_slots::wire::request::Order;
@@ -14,6 +15,7 @@ use futures_util::future::join_all;
 
 use super::{DECIDED, clustering, decide, error, named, view, with_agent};
 use crate::cluster::slot_keys::Key;
+use crate::commands::builtin::trim_slots::remove_keys;
 use crate::commands::context::Context;
 use crate::commands::declaring::Group;
 
@@ -111,6 +113,14 @@ fn declare_moves(group: &mut Group<'_>) {
         .complexity("O(1)")
         .since("9.0.0");
     group
+        .command("cluster|flushslot", AtLeast(3), flush_slot)
+        .flags(Flags::WRITE | Flags::ADMIN)
+        .categories(Categories::KEYSPACE)
+        .summary("Removes the keys that this shard has in a slot.")
+        .arguments("slot:integer [flush-type(async=ASYNC|sync=SYNC)]")
+        .complexity("O(N) where N is the number of keys in the shard")
+        .since("9.0.0");
+    group
         .command("cluster|getslotmigrations", Exactly(2), list_moves)
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .tips(&["nondeterministic_output"])
@@ -145,7 +155,7 @@ fn declare_moves(group: &mut Group<'_>) {
         .since("3.0.0");
 }
 
-pub(super) fn slot_at(cx: &Context<'_>, index: usize) -> Result<Slot> {
+pub(in crate::commands::builtin) fn slot_at(cx: &Context<'_>, index: usize) -> Result<Slot> {
     let slot = parse_integer(cx.args.at(index)).filter(|slot| (0..SLOTS as i64).contains(slot));
     slot.map(|slot| slot as Slot).ok_or_else(|| error("Invalid or out of range slot"))
 }
@@ -252,6 +262,23 @@ async fn get_keys(cx: &mut Context<'_>) -> Outcome {
     keys.dedup();
     cx.reply.array(keys.len());
     keys.iter().for_each(|key| cx.reply.bulk(key));
+    Ok(())
+}
+
+/// With either option, the keys are gone at the reply, and their pages are freed later.
+async fn flush_slot(cx: &mut Context<'_>) -> Outcome {
+    let view = view(cx)?;
+    let slot = slot_at(cx, 2)?;
+    let has_option = cx.args.is(3, "sync") || cx.args.is(3, "async");
+    if cx.args.len() != 3 + usize::from(has_option) {
+        return Err(Refusal::SYNTAX);
+    }
+    // The keys of a slot that is moving here are not yet those of this shard.
+    if !view.foreign.contains(slot) {
+        let slots = SlotSet::from_iter([slot]);
+        Box::pin(remove_keys(cx.db.at(KeyspaceId::DEFAULT), &slots)).await?;
+    }
+    cx.reply.ok();
     Ok(())
 }
 

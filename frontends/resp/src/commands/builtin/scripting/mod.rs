@@ -137,6 +137,14 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) for N digests")
         .since("2.6.0");
     group
+        .immediate("script|show", Exactly(3), show)
+        .flags(Flags::NOSCRIPT | Flags::STALE)
+        .categories(Categories::SCRIPTING)
+        .summary("Returns the text of the script with a digest.")
+        .arguments("sha1:string")
+        .complexity("O(1)")
+        .since("8.0.0");
+    group
         .immediate("script|flush", AtLeast(2), flush)
         .flags(Flags::NOSCRIPT)
         .categories(Categories::SCRIPTING)
@@ -243,6 +251,12 @@ fn exists(cx: &mut Context<'_>) -> Outcome {
     for digest in cx.args.from(2) {
         cx.reply.integer(cx.services.scripts.cache.get(digest).is_some().into());
     }
+    Ok(())
+}
+
+fn show(cx: &mut Context<'_>) -> Outcome {
+    let script = cx.services.scripts.cache.get(cx.args.at(2));
+    cx.reply.bulk(&script.ok_or(Refusal::text("NOSCRIPT No matching script."))?.source.text);
     Ok(())
 }
 

@@ -99,7 +99,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::READ))
         .tips(&["nondeterministic_output"])
         .summary("Lists members and their scores in portions.")
-        .arguments("key:key cursor:integer [pattern:pattern=MATCH] [count:integer=COUNT]")
+        .arguments("key:key cursor:integer [pattern:pattern=MATCH] [count:integer=COUNT] [noscores=NOSCORES]")
         .complexity("O(1) for a step, O(N) for all N members")
         .since("2.8.0");
     group
@@ -220,7 +220,7 @@ async fn scan(cx: &mut Context<'_>) -> Outcome {
     let mut write = |member: &[u8], score: f64, precision: Precision| {
         text.clear();
         precision.push(&mut text, score);
-        scan.write(cx.reply, member, Some(&text));
+        scan.write(cx.reply, member, scan.has_values.then_some(&text));
     };
     let next = cx.db.sorted_set_scan(cx.args.at(1), cursor, count, &mut write).await?;
     scan.finish(cx.reply, next);

@@ -63,6 +63,10 @@ pub(super) fn unlimited_if_zero(count: usize) -> usize {
     if count == 0 { usize::MAX } else { count }
 }
 
+pub(super) fn syntax(why: &str) -> Refusal {
+    Refusal::Text(format!("ERR syntax error, {why}").into())
+}
+
 /// Whether a stream has a group, or `None` if the key is absent. Counts a hit or a miss.
 pub(super) async fn look_up(
     cx: &mut Context<'_>,

@@ -3,17 +3,19 @@
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_redis::streams::{
-    AddOptions, EntryRef, NewId, References, Threshold, Trim, check_max_deleted_id,
+    AddOptions, EntryRef, Message, NewId, References, Threshold, Trim, check_max_deleted_id,
 };
 use ferrokit_redis::{End, Refusal, Result};
 
 use super::arguments::{
-    self, INVALID_ID, Ids, is_option, range_end, range_start, unlimited_if_zero,
+    self, INVALID_ID, Ids, is_option, range_end, range_start, syntax, unlimited_if_zero,
 };
+use super::producers::Producer;
 use super::replies::StreamReply;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::entry::Treatment;
+use crate::commands::session::Modes;
 
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("stream", Categories::STREAM);
@@ -27,6 +29,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments(
             "key:key [nomkstream=NOMKSTREAM@6.2.0] \
                  [condition(keepref=KEEPREF|delref=DELREF|acked=ACKED)@8.2.0] \
+                 [idmp(pid:string=IDMPAUTO|message=IDMP{pid:string iid:string})@8.6.0] \
                  [trim{strategy(maxlen=MAXLEN|\
                  minid=MINID@6.2.0) [operator(equal==|approximately=~)] threshold:string \
                  [count:integer=LIMIT@6.2.0]}] id-selector(auto-id=*|id:string) \
@@ -99,16 +102,28 @@ async fn add(cx: &mut Context<'_>) -> Outcome {
     let mut next = 2;
     let mut options = AddOptions::default();
     let mut trimming = Trimming::default();
+    let mut producer = None;
     loop {
         next = trimming.parse(cx, next)?;
-        if !cx.args.is(next, "nomkstream") {
+        if args.is(next, "nomkstream") {
+            options.only_if_present = true;
+            next += 1;
+        } else if let Some((named, len)) = Producer::parse(args, next)? {
+            if producer.replace(named).is_some() {
+                return Err(syntax("IDMP/IDMPAUTO specified multiple times"));
+            }
+            next += len;
+        } else {
             break;
         }
-        options.only_if_present = true;
-        next += 1;
     }
     if let Some(id) = args.get(next) {
         options.id = NewId::parse(id).ok_or(INVALID_ID)?;
+    }
+    // A primary sends the id that it has chosen.
+    let may_name_id = producer.is_none() || cx.session.modes.contains(Modes::APPLIES);
+    if options.id != NewId::default() && !may_name_id {
+        return Err(syntax("IDMP/IDMPAUTO can be used only with auto-generated IDs"));
     }
     let references = trimming.references.unwrap_or_default();
     options.trim = trimming.finish()?;
@@ -116,7 +131,16 @@ async fn add(cx: &mut Context<'_>) -> Outcome {
         return Err(Refusal::wrong_arity(cx.entry.name));
     }
     let fields = cx.pairs(next + 1);
-    match cx.db.stream_add_with(args.at(1), &fields, options, references).await? {
+    let added = match producer {
+        None => cx.db.stream_add_with(args.at(1), &fields, options, references).await?,
+        Some(Producer { name: producer, message }) => {
+            let of_fields = message.map_or_else(|| Message::name_of(&fields), |_| [0; 16]);
+            let message = Message { producer, name: message.unwrap_or(&of_fields) };
+            let how = (options, references);
+            Box::pin(cx.db.stream_add_once(args.at(1), &fields, how, message)).await?
+        }
+    };
+    match added {
         Some(id) => cx.reply.stream_id(id),
         None => cx.reply.null(),
     }
@@ -261,8 +285,4 @@ impl Trimming {
 fn not_negative(cx: &Context<'_>, index: usize, option: &str) -> Result<usize> {
     let refusal = || Refusal::Text(format!("ERR The {option} argument must be >= 0.").into());
     arguments::count(cx, index)?.ok_or_else(refusal)
-}
-
-fn syntax(why: &str) -> Refusal {
-    Refusal::Text(format!("ERR syntax error, {why}").into())
 }

@@ -4,7 +4,9 @@ use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_protocol::Reply;
 use ferrokit_redis::Refusal;
-use ferrokit_redis::streams::{ConsumerInfo, Delivery, GroupInfo, StreamDetails, StreamInfo};
+use ferrokit_redis::streams::{
+    ConsumerInfo, Delivery, GroupInfo, ProducerInfo, StreamDetails, StreamReport,
+};
 
 use super::arguments::{self, look_up, unlimited_if_zero};
 use super::replies::StreamReply;
@@ -72,8 +74,8 @@ async fn stream(cx: &mut Context<'_>) -> Outcome {
     if full.is_err() && look_up(cx, key, b"").await?.is_none() {
         return Err(Refusal::NO_SUCH_KEY);
     }
-    let info = cx.db.stream_info(key, full?).await?;
-    write_stream(cx.reply, &info);
+    let report = cx.db.stream_report(key, full?).await?;
+    write_stream(cx.reply, &report);
     Ok(())
 }
 
@@ -105,8 +107,9 @@ async fn consumers(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-fn write_stream(reply: &mut Reply, info: &StreamInfo) {
-    reply.map(if matches!(info.details, StreamDetails::Full { .. }) { 9 } else { 10 });
+fn write_stream(reply: &mut Reply, report: &StreamReport) {
+    let info = &report.info;
+    reply.map(if matches!(info.details, StreamDetails::Full { .. }) { 15 } else { 16 });
     field(reply, "length").count(info.len);
     field(reply, "radix-tree-keys").integer(info.nodes.cast_signed());
     // There is no radix tree. This is the least size that it could have.
@@ -115,6 +118,7 @@ fn write_stream(reply: &mut Reply, info: &StreamInfo) {
     field(reply, "max-deleted-entry-id").stream_id(info.max_deleted_id);
     field(reply, "entries-added").integer(info.entries_added.cast_signed());
     field(reply, "recorded-first-entry-id").stream_id(info.first_id);
+    write_producers(reply, &report.producers);
     match &info.details {
         StreamDetails::Brief { group_count, first_entry, last_entry } => {
             field(reply, "groups").count(*group_count);
@@ -125,16 +129,28 @@ fn write_stream(reply: &mut Reply, info: &StreamInfo) {
             field(reply, "entries").array(entries.len());
             entries.iter().for_each(|entry| reply.stream_entry_or_null(Some(entry)));
             field(reply, "groups").array(groups.len());
-            groups.iter().for_each(|group| write_full_group(reply, group));
+            for (group, released) in groups.iter().zip(&report.released_counts) {
+                write_full_group(reply, group, *released);
+            }
         }
     }
 }
 
-fn write_full_group(reply: &mut Reply, group: &GroupInfo) {
-    reply.map(7);
+fn write_producers(reply: &mut Reply, info: &ProducerInfo) {
+    field(reply, "idmp-duration").integer(info.retention.duration_secs.cast_signed());
+    field(reply, "idmp-maxsize").integer(info.retention.messages_max.cast_signed());
+    field(reply, "pids-tracked").count(info.producers);
+    field(reply, "iids-tracked").count(info.messages);
+    field(reply, "iids-added").integer(info.added.cast_signed());
+    field(reply, "iids-duplicates").integer(info.duplicates.cast_signed());
+}
+
+fn write_full_group(reply: &mut Reply, group: &GroupInfo, released_count: usize) {
+    reply.map(8);
     field(reply, "name").bulk(&group.name);
     write_progress(reply, group);
     field(reply, "pel-count").count(group.pending_count);
+    field(reply, "nacked-count").count(released_count);
     field(reply, "pending").array(group.pending.len());
     group.pending.iter().for_each(|it| write_delivery(reply, it.delivery, Some(&*it.consumer)));
     field(reply, "consumers").array(group.consumers.len());

@@ -8,6 +8,7 @@ mod entries;
 mod groups;
 mod info;
 mod pending;
+mod producers;
 mod read;
 mod release;
 mod removal;
@@ -20,6 +21,7 @@ pub(super) fn declare(commands: &mut Commands) {
     groups::declare(commands);
     info::declare(commands);
     pending::declare(commands);
+    producers::declare(commands);
     read::declare(commands);
     release::declare(commands);
     removal::declare(commands);

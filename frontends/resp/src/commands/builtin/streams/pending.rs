@@ -99,11 +99,16 @@ async fn list(cx: &mut Context<'_>) -> Outcome {
     let found = cx.db.stream_pending(cx.args.at(1), cx.args.at(2), consumer, filter).await?;
     let now = cx.db.timestamp().0;
     cx.reply.array(found.len());
-    for PendingEntry { consumer, delivery } in found {
+    for entry in &found {
+        let PendingEntry { consumer, delivery } = entry;
         cx.reply.array(4);
         cx.reply.stream_id(delivery.id);
-        cx.reply.bulk(&consumer);
-        cx.reply.integer(delivery.idle_ms(now).cast_signed());
+        cx.reply.bulk(consumer);
+        cx.reply.integer(if entry.is_released() {
+            -1
+        } else {
+            delivery.idle_ms(now).cast_signed()
+        });
         cx.reply.integer(delivery.count.cast_signed());
     }
     Ok(())

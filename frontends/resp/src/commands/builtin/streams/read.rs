@@ -1,12 +1,14 @@
 //! XREAD and XREADGROUP, which can wait for entries.
 
+use std::time::Duration;
+
 use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
-use ferrokit_protocol::{Command, OwnedCommand, Protocol, Reply, shown};
+use ferrokit_protocol::{Command, OwnedCommand, Protocol, Reply, parse_integer, shown};
 use ferrokit_redis::streams::{
     ConsumerName, GroupRead, GroupRefusal, ReadItem, ReadStart, StreamId,
 };
-use ferrokit_redis::{Db, Refusal, Result};
+use ferrokit_redis::{Awaited, Db, Refusal, Result};
 use smallvec::SmallVec;
 
 use super::arguments::{self, is_option, look_up, unlimited_if_zero};
@@ -43,8 +45,8 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Delivers new or pending entries to a consumer, or waits for some.")
         .arguments(
             "group-block=GROUP{group:string consumer:string} [count:integer=COUNT] \
-                 [milliseconds:integer=BLOCK] [noack=NOACK] streams=STREAMS{key:key... \
-                 id:string...}",
+                 [milliseconds:integer=BLOCK] [min-idle-time:integer=CLAIM@8.4.0] [noack=NOACK] \
+                 streams=STREAMS{key:key... id:string...}",
         )
         .complexity("O(log N) for each returned entry")
         .since("5.0.0");
@@ -105,18 +107,25 @@ async fn in_group(cx: &mut Context<'_>) -> Outcome {
         is_retry: waiting::is_retry(cx),
     };
     let mut stream_mark = mark;
-    let mut write = |item: ReadItem<'_>| write_item(cx.reply, &mut stream_mark, item);
-    let streams = cx.db.stream_read_group(&request.keys, &after, read, &mut write).await?;
-    match (streams, request.block) {
-        (0, Some(timeout)) => {
-            waiting::wait_as(
-                cx,
-                |db| db.wait_in_group(&request.keys, name.group),
-                timeout,
-                cx.args,
-            );
-        }
-        _ => finish(cx.reply, mark, streams),
+    let mut write = |item: ReadItem<'_>, idleness| match (item, idleness) {
+        (ReadItem::Entry(entry), Some(idleness)) => cx.reply.idle_stream_entry(entry, idleness),
+        _ => write_item(cx.reply, &mut stream_mark, item),
+    };
+    let how = (read, request.claims_after_ms);
+    let outcome = cx.db.stream_read_group_claiming(&request.keys, &after, how, &mut write).await?;
+    let Some(timeout) = request.block.filter(|_| outcome.streams == 0) else {
+        finish(cx.reply, mark, outcome.streams);
+        return Ok(());
+    };
+    // A client that claims may find an entry where another one of its group has found none.
+    let join = |db: &Db<'_>| match request.claims_after_ms {
+        Some(_) => db.wait_for(&request.keys, Awaited::AnyWrite),
+        None => db.wait_in_group(&request.keys, name.group),
+    };
+    waiting::wait_as(cx, join, timeout, cx.args);
+    if let Some(at) = outcome.next_claim_at.filter(|_| waiting::may_wait(cx)) {
+        let millis = at.saturating_sub(cx.db.timestamp().0).max(1);
+        cx.session.retries_after = Some(Duration::from_millis(millis));
     }
     Ok(())
 }
@@ -128,6 +137,8 @@ struct Request<'c> {
     count: usize,
     block: Option<Timeout>,
     skips_pending: bool,
+    /// CLAIM: how long a pending entry must have been idle.
+    claims_after_ms: Option<u64>,
     keys: Slices<'c>,
 }
 
@@ -155,6 +166,10 @@ impl<'c> Request<'c> {
                 only_in_group(reader, "GROUP")?;
                 request.name = Some(ConsumerName { group: cx.args.at(next + 1), consumer });
                 next += 3;
+            } else if is_option(cx, next, "claim") {
+                only_in_group(reader, "CLAIM")?;
+                request.claims_after_ms = Some(idle_time(cx.args.at(next + 1))?);
+                next += 2;
             } else if cx.args.is(next, "noack") {
                 only_in_group(reader, "NOACK")?;
                 request.skips_pending = true;
@@ -228,6 +243,13 @@ fn timeout(cx: &Context<'_>, index: usize) -> Result<Timeout> {
     let command = shown(cx.args.at(0));
     let text = format!("ERR {command} command is not allowed with BLOCK option from scripts");
     Err(Refusal::Text(text.into()))
+}
+
+fn idle_time(text: &[u8]) -> Result<u64> {
+    let millis = parse_integer(text);
+    let millis =
+        millis.ok_or(Refusal::text("ERR min-idle-time is not an integer or out of range"))?;
+    u64::try_from(millis).map_err(|_| Refusal::text("ERR min-idle-time must be a positive integer"))
 }
 
 fn only_in_group(reader: Reader, option: &str) -> Outcome {

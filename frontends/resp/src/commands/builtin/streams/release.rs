@@ -3,13 +3,14 @@
 use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_protocol::shown;
-use ferrokit_redis::streams::{Recount, ReleaseOptions};
+use ferrokit_redis::streams::{GroupRefusal, Recount, ReleaseOptions};
 use ferrokit_redis::{Refusal, Result};
 
-use super::arguments::{self, Ids, is_option};
+use super::arguments::{self, Ids, is_option, syntax};
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 
+const INVALID_COUNT: &str = "ERR numids must be a positive integer";
 const MODES: [(&str, Recount); 3] = [
     ("silent", Recount::Decrement),
     ("fail", Recount::Keep),
@@ -32,8 +33,14 @@ pub(super) fn declare(commands: &mut Commands) {
 }
 
 async fn release(cx: &mut Context<'_>) -> Outcome {
-    let (ids, options) = parse(cx)?;
-    let released = cx.db.stream_release(cx.args.at(1), cx.args.at(2), &ids, options).await?;
+    let key = cx.args.at(1);
+    let group = cx.args.at(2);
+    let parsed = parse(cx);
+    if parsed.is_err() && cx.db.stream_has_group(key, group).await? != Some(true) {
+        return Err(GroupRefusal::Claiming.about(key, group));
+    }
+    let (ids, options) = parsed?;
+    let released = cx.db.stream_release(key, group, &ids, options).await?;
     cx.reply.count(released);
     Ok(())
 }
@@ -54,17 +61,19 @@ fn parse(cx: &Context<'_>) -> Result<(Ids, ReleaseOptions)> {
             options.recount = Recount::Set(count as u64);
             next += 2;
         } else if is_option(cx, next, "ids") {
-            let count = cx.args.at_least(next + 1, 1, "ERR numids must be a positive integer")?;
+            let count = cx.args.at_least(next + 1, 1, INVALID_COUNT)?;
+            i32::try_from(count).map_err(|_| Refusal::text(INVALID_COUNT))?;
             let rest = cx.args.from(next + 2);
             if count > rest.len() {
                 return Err(Refusal::text("ERR number of IDs doesn't match numids"));
             }
-            ids = Some(rest.take(count).map(arguments::id).collect::<Result<Ids>>()?);
+            ids = Some(rest.take(count));
             next += 2 + count;
         } else {
             let option = shown(cx.args.at(next));
             return Err(Refusal::Text(format!("ERR Unrecognized XNACK option '{option}'").into()));
         }
     }
-    Ok((ids.ok_or(Refusal::text("ERR IDS option is required"))?, options))
+    let ids = ids.ok_or_else(|| syntax("expected IDS keyword"))?;
+    Ok((ids.map(arguments::id).collect::<Result<_>>()?, options))
 }

@@ -21,6 +21,7 @@ pub(super) enum Kind {
     Hash,
     SortedSet,
     Stream,
+    Array,
 }
 
 impl Kind {
@@ -32,6 +33,7 @@ impl Kind {
             b"hash" => Some(Self::Hash),
             b"zset" => Some(Self::SortedSet),
             b"stream" => Some(Self::Stream),
+            b"array" => Some(Self::Array),
             _ => None,
         }
     }
@@ -44,6 +46,7 @@ impl Kind {
             Self::Hash => b"HLEN",
             Self::SortedSet => b"ZCARD",
             Self::Stream => b"XLEN",
+            Self::Array => b"ARCOUNT",
         }
     }
 
@@ -80,6 +83,7 @@ impl Pair<'_> {
         for (key, kind, len) in self.compare_lengths(&typed, &mut differing)? {
             let difference = match kind {
                 Kind::Stream => self.compare_stream(key)?,
+                Kind::Array => self.compare_array(key)?,
                 _ if len > kind.chunk_len() => self.compare_large(key, kind, len)?,
                 _ => {
                     small.push((key, kind));
@@ -217,7 +221,9 @@ pub(super) fn compare_contents(kind: Kind, answers: &[Value; 2], start: i64) -> 
         Kind::Set => Difference::between("the members differ", answers.map(|it| sorted(it, 1))),
         Kind::Hash => Difference::between("the fields differ", answers.map(|it| sorted(it, 2))),
         Kind::SortedSet => Difference::between("members or scores differ", answers.map(scored)),
-        Kind::List | Kind::Stream => Difference::between("the elements differ", answers),
+        Kind::List | Kind::Stream | Kind::Array => {
+            Difference::between("the elements differ", answers)
+        }
     }
 }
 

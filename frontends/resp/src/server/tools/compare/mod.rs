@@ -3,6 +3,7 @@
 //! It only reads, with commands that Redis, Valkey and this server all have. A key that differs is a
 //! *suspect* at first, because a replica lags. It is named if it differs in every later look too.
 
+mod arrays;
 mod keys;
 mod large_values;
 mod module_values;

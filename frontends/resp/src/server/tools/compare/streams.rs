@@ -1,6 +1,7 @@
 //! Compares a stream: its ids and counters, its entries, groups, consumers and pending entries.
 //!
 //! The times of deliveries and of consumers are left out, because a replica sets some by itself.
+//! So are the messages of idempotent producers, which each server forgets at its own moment.
 //! Beside Redis, a group's bookkeeping is only remarked on, because its own replicas lack parts of it.
 
 use ferrokit_engine::Result;
@@ -10,7 +11,8 @@ use super::keys::CHUNK_ELEMENTS;
 use super::pair::{Difference, Pair};
 use super::peer::Value;
 
-const STREAM_FIELDS: [&str; 3] = ["last-generated-id", "max-deleted-entry-id", "entries-added"];
+const STREAM_FIELDS: [&str; 5] =
+    ["last-generated-id", "max-deleted-entry-id", "entries-added", "idmp-duration", "idmp-maxsize"];
 const GROUP_FIELDS: [&str; 2] = ["last-delivered-id", "pending"];
 /// Columns of XPENDING.
 const ID: usize = 0;
@@ -56,7 +58,7 @@ impl Pair<'_> {
             return Ok(Some(difference));
         }
         let consumers = self.ask(&[b"XINFO", b"CONSUMERS", key, name])?;
-        // The entries that XNACK has released belong to the empty name, which Redis does not list.
+        // In a file of before Redis 8.8, the entries that XNACK has released belong to the empty name.
         let names = consumers.each_ref().map(|listed| {
             listed.items().iter().map(name_of).filter(|it| !it.is_empty()).collect::<Vec<_>>()
         });
