@@ -13,7 +13,7 @@ use super::value::{EXTENDED, Type, Value};
 
 /// The mark of further types, and the id of those that modules define.
 const MODULE: [u8; 2] = [EXTENDED, 1];
-/// The name under which arrays are stored. No module can have it.
+/// The name under which arrays are stored. A module must not use it.
 pub(crate) const ARRAY_NAME: TypeName = TypeName::new("std-array");
 /// No kind takes more bytes of a head.
 pub(super) const KIND_BYTES_MAX: usize = MODULE.len() + TypeName::LEN;
