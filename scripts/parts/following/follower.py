@@ -30,10 +30,10 @@ class Trial:
     finds: list[str] = field(default_factory=list)
 
     @contextlib.contextmanager
-    def real_server(self, *options: str) -> Iterator[Server]:
+    def real_server(self, *options: str, port: int = 0) -> Iterator[Server]:
         with (
             tempfile.TemporaryDirectory() as work,
-            serving(self.theirs, Path(work), *OPTIONS, *options) as server,
+            serving(self.theirs, Path(work), *OPTIONS, *options, port=port) as server,
         ):
             try:
                 yield server
@@ -75,6 +75,22 @@ class Trial:
             with serving(self.ours, Path(work)) as imported, real as loaded:
                 if problem := ran.stderr if ran.returncode else self.differences(loaded, imported):
                     self.report(f"the append-only files of {where}", problem)
+
+    def check_files(self, where: str, primary: Server) -> None:
+        """Our server imports the RDB file of an idle Redis 8.8, and exports it for another one."""
+        setting = primary.ask("CONFIG", "GET", "dir")
+        assert isinstance(setting, list)
+        primary.ask("SAVE")
+        with tempfile.TemporaryDirectory() as work:
+            for words in ["import", f"{setting[1].decode()}/dump.rdb"], ["export", "back.rdb", "--format", "redis-8.8"]:
+                command = [str(self.ours), *words]
+                ran = subprocess.run(command, cwd=work, env=ENVIRONMENT, capture_output=True, text=True, check=False)
+                if ran.returncode:
+                    self.report(f"the RDB file of {where}", ran.stderr)
+                    return
+            with self.real_server("--dir", work, "--dbfilename", "back.rdb") as loaded:
+                if problem := self.differences(primary, loaded):
+                    self.report(f"the exported file of {where}", problem)
 
 
 @dataclass

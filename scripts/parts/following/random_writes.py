@@ -18,7 +18,7 @@ MORE_FORMS = {
         (SET key text [NX|XX] [GET] [EX 5000|PX 20|PXAT 1]|SETEX key 5000 text|PSETEX key 20 text)
         ((SETNX|GETSET|APPEND|DELIFEQ) key text|(MSET|MSETNX) {key text}|SETRANGE key count text)
         ((INCR|DECR|GETDEL) key|(INCRBY|DECRBY) key signed|INCRBYFLOAT key 0.1)
-        INCREX key [BYFLOAT 0.1|BYINT signed] [SATURATE] [UBOUND 5] [EX 5000|PXAT moment|PERSIST] [ENX]
+        INCREX key [BYFLOAT 0.1|BYINT signed] [SATURATE] [UBOUND 5] [EX 5000|PX 20|PERSIST] [ENX]
         (GETEX key (EX 5000|PX 20|PXAT 1|PERSIST)|MSETEX <key text> [NX|XX] (EX 5000|PX 20|PXAT 1))
         (SETBIT key count 1|BITFIELD key OVERFLOW (SAT|FAIL) INCRBY I5 count signed)
         (PFADD (H1|H2) {member}|(PFCOUNT|PFMERGE) {H1|H2}|PFDEBUG (TODENSE|GETREG) H1|DEL H1)""",
@@ -26,7 +26,6 @@ MORE_FORMS = {
         (HEXPIRE key 5000|HPEXPIRE key (1|20)) [NX|XX|GT|LT] FIELDS <member>
         HSETEX key [NX|XX] [FNX|FXX] [EX 5000|PX (1|20)|KEEPTTL] FIELDS <member value>
         HGETEX key (EX 5000|PX 20) FIELDS <member>""",
-    "zset": "(ZUNIONSTORE|ZINTERSTORE) target (<input>|2 input input WEIGHTS score score) AGGREGATE COUNT",
     "geo": "GEOSEARCHSTORE target own_key BYPOLYGON (3|4 place) place place place [(ASC|DESC) COUNT count]",
     "stream": """
         XADD key [references] (IDMPAUTO consumer|IDMP consumer count) [trim] * member value
@@ -42,8 +41,8 @@ MORE_GENERIC_FORMS = """
     (EXPIRE key 5000|PEXPIRE target (-1|20)|EXPIREAT key 7000000000) [NX|XX|GT|LT]
     ((PUBLISH|SPUBLISH) channel value|SWAPDB 1 2|SCRIPT FLUSH|FUNCTION FLUSH)"""
 SENT_BY_OTHER_PARTS = {"FLUSHALL", "FLUSHDB", "MIGRATE", "RESTORE", "RESTORE-ASKING", "TRIMSLOTS"}
-# Our server has no arrays.
-LEFT_OUT = {"ARDEL", "ARDELRANGE", "ARINSERT", "ARMSET", "ARRING", "ARSEEK", "ARSET"}
+# Only the files of Redis 8.8 hold all of these.
+NEWEST_KINDS = ("array", "claim", "producer")
 STEPS = 300
 
 
@@ -63,7 +62,7 @@ def require_forms(server: Server) -> None:
     commands = server.ask("COMMAND")
     assert isinstance(commands, list)
     writes = {name.decode().upper() for name, _, flags, *_ in commands if b"write" in flags}
-    if missing := writes - sent - SENT_BY_OTHER_PARTS - LEFT_OUT:
+    if missing := writes - sent - SENT_BY_OTHER_PARTS:
         raise Failed(f"there is no form of {sorted(missing)}")
 
 
@@ -85,7 +84,12 @@ def commands_of_round(seed: int) -> list[Command]:
             commands += [[b"MULTI"], command, words.make(BLOCKING_FORMS.get(words.kind, forms)), [b"EXEC"]]
         else:
             commands.append(command)
-    return commands
+    return [command for command in commands if is_replicated_truly(command)]
+
+
+def is_replicated_truly(command: Command) -> bool:
+    """Redis 8.8 sends too low an id for such a trim, so its own replicas keep more entries, too."""
+    return not ({b"MINID", b"~"} <= set(command) and {b"DELREF", b"ACKED"} & set(command))
 
 
 def send(server: Server, commands: list[Command]) -> None:
@@ -111,6 +115,9 @@ def run(trial: Trial, seeds: range) -> None:
             send(primary, commands_of_round(seed))
             # A full sync cannot bring vector sets.
             follower.check(where, may_flush=True)
-            if sorted(FORMS)[seed % len(FORMS)] in ("hash", "stream"):
+            kind = sorted(FORMS)[seed % len(FORMS)]
+            if kind in ("hash", "stream", *NEWEST_KINDS):
                 rewrite(primary)
                 trial.check_import(where, primary)
+            if kind in NEWEST_KINDS and trial.peer.level >= 8.8:
+                trial.check_files(where, primary)
