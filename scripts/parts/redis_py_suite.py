@@ -17,7 +17,8 @@ CACHE = TARGET / "redis-py-suite"
 PORT = 6379
 SERVER_OPTIONS = ["--enable-debug-command", "yes"]
 # These need modules, a cluster, a replica, certificates or several servers.
-MARKS = "not redismod and not onlycluster and not replica and not ssl and not cp_integration and not multidb_integration"
+LEFT_OUT_MARKS = ["redismod", "onlycluster", "replica", "ssl", "cp_integration", "multidb_integration"]
+MARKS = " and ".join(f"not {mark}" for mark in LEFT_OUT_MARKS)
 MODULES = ["bloom", "json", "search", "timeseries", "vsets"]
 # The tests of credentials import the packages of Microsoft Entra ID.
 LEFT_OUT = [*MODULES, "cluster", "cluster_transaction", "credentials", "ssl"]

@@ -32,7 +32,7 @@ def install() -> Path:
         [sys.executable, "-m", "venv", "."],
         [*PIP, "install", "--requirement", PYTEST.name],
         *unpacking("redis", PACKAGE),
-        # The server reports 7.4, and passes the tests that ask for 8.0.
+        # The list of allowed failures covers the tests that ask for up to 8.0.
         [
             "sed",
             "-i",
