@@ -91,6 +91,20 @@ fn an_index_survives_a_kill_and_a_stop_and_is_in_a_checkpoint() {
 }
 
 #[test]
+fn the_suggestions_of_redis_are_restored() {
+    // From Redis Stack 7.4, after FT.SUGADD s hello 2 PAYLOAD pp, and FT.SUGADD s help 1.
+    let payload =
+        b"\x07\x81\xb6\xb8\x9e\xb7*^\xd0\x01\x02\x02\x05\x06hello\0\x04\0\0\0\0\0\0\0@\x05\x03ppy\
+        \x05\x05help\0\x04\0\0\0\0\0\0\xf0?\x05\x01\0\0\x0c\0*\xca\xac\"0\xa4\x90\x1e";
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    let head = format!("*4\r\n$7\r\nRESTORE\r\n$1\r\ns\r\n$1\r\n0\r\n${}\r\n", payload.len());
+    client.send(&[head.as_bytes(), payload, b"\r\n"].concat());
+    client.expect(OK.as_bytes());
+    assert_eq!(flat(&client.ask("FT.SUGGET s hel WITHPAYLOADS")), "hello pp help null");
+}
+
+#[test]
 fn evicted_keys_are_not_found() {
     // On this engine all memory of the process counts, also that of the index's threads.
     let server = ChildServer::start(&["--engine", "memory:"]);

@@ -24,7 +24,7 @@ use crate::refusals::{DAMAGED, of_io};
 use crate::schema::Schema;
 
 const MAGIC: &[u8] = b"ferrokit search index";
-const FORMAT: u64 = 1;
+const FORMAT: u64 = 2;
 const INDEX_FILE: &str = "index";
 const DOCUMENTS_PER_STEP: usize = 256;
 const VECTORS_PER_STEP: usize = 64;

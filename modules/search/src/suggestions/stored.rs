@@ -22,11 +22,14 @@ pub(super) const END: u8 = 0xff;
 
 pub(crate) struct Dictionary;
 
+/// That of Redis Stack 7.4, in whose payloads each string has one more byte.
+const REDIS_VERSION: u16 = 1;
+
 impl ValueType for Dictionary {
     const NAME: TypeName = TypeName::new("trietype0");
     /// Far above the versions of RediSearch, whose payloads have another form.
     const PAYLOAD_VERSION: u16 = 1000;
-    const OLDEST_PAYLOAD_VERSION: u16 = 1000;
+    const OLDEST_PAYLOAD_VERSION: u16 = REDIS_VERSION;
 
     async fn dump(&self, value: &mut ValueReader<'_>, payload: &mut PayloadWriter) -> Result<()> {
         payload.unsigned(value.table_len() as u64);
@@ -49,9 +52,19 @@ impl ValueType for Dictionary {
         payload: &mut PayloadReader<'_>,
         value: &mut ValueWriter<'_>,
     ) -> Result<()> {
+        let further_bytes = match payload.version() {
+            REDIS_VERSION => 1,
+            Self::PAYLOAD_VERSION => 0,
+            _ => return Err(DumpError::Format.into()),
+        };
+        let string = |payload: &mut PayloadReader<'_>| {
+            let mut bytes = payload.bytes()?;
+            bytes.truncate(bytes.len().saturating_sub(further_bytes));
+            Ok::<_, DumpError>(bytes)
+        };
         for _ in 0..payload.unsigned()? {
-            let text = String::from_utf8(payload.bytes()?).map_err(|_| DumpError::Format)?;
-            let entry = Entry::new(text, payload.double()?, payload.bytes()?);
+            let text = String::from_utf8(string(payload)?).map_err(|_| DumpError::Format)?;
+            let entry = Entry::new(text, payload.double()?, string(payload)?);
             let entry = entry.map_err(|_| DumpError::Format)?;
             if entry.text.is_empty() || !put(value, &entry).await? {
                 return Err(DumpError::Format.into());
