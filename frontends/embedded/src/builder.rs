@@ -56,6 +56,8 @@ pub struct Builder {
     string_bytes_max: Option<usize>,
     #[cfg(feature = "modules")]
     index_memory: Option<u64>,
+    #[cfg(feature = "modules")]
+    embedders: Vec<String>,
     directory: Option<PathBuf>,
     checkpoint: Option<PathBuf>,
     archive: ArchiveSettings,
@@ -117,6 +119,8 @@ impl Builder {
             string_bytes_max: None,
             #[cfg(feature = "modules")]
             index_memory: None,
+            #[cfg(feature = "modules")]
+            embedders: Vec::new(),
             directory: None,
             checkpoint: None,
             archive: ArchiveSettings::default(),
@@ -239,6 +243,15 @@ impl Builder {
         self
     }
 
+    /// Declares an embedder that [vector fields](crate::search::Embedding) may name, as in
+    /// `small=openai:https://api.openai.com/v1?model=text-embedding-3-small&key_file=key`. The kind
+    /// `local` needs the feature `local-embeddings`.
+    #[cfg(feature = "search")]
+    pub fn embedder(mut self, declaration: &str) -> Self {
+        self.embedders.push(declaration.to_owned());
+        self
+    }
+
     /// Fills the engine's directory, which must be absent or empty, with the data of a moment in an
     /// [archive](crate::archive) before the engine is opened. The URL must name the engine of the
     /// archived store. If the restore fails, nothing is left behind.
@@ -305,8 +318,11 @@ impl Builder {
         }
         let mut archiving = None;
         #[cfg(feature = "modules")]
-        let mut modules =
-            crate::modules::ModuleOptions { site: None, index_memory: self.index_memory };
+        let mut modules = crate::modules::ModuleOptions {
+            index_memory: self.index_memory,
+            embedders: self.embedders.join(" "),
+            ..Default::default()
+        };
         let (engine, env, host, may_evict) = match self.engine {
             Engine::Opened(engine) => {
                 let has_files = self.directory.is_some() || self.checkpoint.is_some();
@@ -343,6 +359,9 @@ impl Builder {
                         let new = ferrokit_engines::restore(&host, from, &parsed)?;
                         Arc::clone(restored.insert((new, host.clone())).0.engine())
                     }
+                    #[cfg(feature = "modules")]
+                    None => modules.open_engine(&host, &parsed)?,
+                    #[cfg(not(feature = "modules"))]
                     None => ferrokit_engines::open_parsed(&host, &parsed)?,
                 };
                 archiving = self.archive.after_opening(&host, &parsed, &engine)?;

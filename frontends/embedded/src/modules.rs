@@ -2,8 +2,10 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use ferrokit_engine::{EngineUrl, ErrorKind, KvEngine};
 use ferrokit_module::{JobBody, Jobs, Module, Site};
 use ferrokit_redis::Store;
+use ferrokit_storage::{HeldLogs, Host, holding_logs};
 
 use crate::Result;
 
@@ -25,15 +27,33 @@ const CHOSEN: &[fn() -> Module] = &[
 pub(crate) struct ModuleOptions {
     pub(crate) site: Option<Site>,
     pub(crate) index_memory: Option<u64>,
+    pub(crate) embedders: String,
+    pub(crate) held_logs: Option<HeldLogs>,
 }
 
 impl ModuleOptions {
+    /// Keeps the engine's log until the modules are set up, since an index may need it after a crash.
+    pub(crate) fn open_engine(
+        &mut self,
+        host: &Host,
+        url: &EngineUrl,
+    ) -> ferrokit_engine::Result<Arc<dyn KvEngine>> {
+        let (opened, held_logs) = holding_logs(|| ferrokit_engines::open_parsed(host, url));
+        if opened.as_ref().is_err_and(|error| error.kind() == ErrorKind::OutOfSpace) {
+            drop(held_logs);
+            return ferrokit_engines::open_parsed(host, url);
+        }
+        self.held_logs = Some(held_logs);
+        opened
+    }
+
     /// Sets the modules up, and returns their jobs.
     pub(crate) fn install(self, store: &mut Store) -> Result<Vec<(&'static str, JobBody)>> {
         self.site.into_iter().for_each(|site| store.attach(site));
-        let parameter = |name: &str| {
-            let memory = self.index_memory.filter(|_| name.ends_with("-max-memory"));
-            memory.map(|bytes| bytes.to_string())
+        let parameter = |name: &str| match name {
+            "search-embedders" => Some(self.embedders.clone()),
+            _ if name.ends_with("-max-memory") => self.index_memory.map(|bytes| bytes.to_string()),
+            _ => None,
         };
         let mut jobs = Vec::new();
         for make in CHOSEN {

@@ -26,9 +26,9 @@
 
 use ferrokit_search as search;
 pub use ferrokit_search::{
-    Aggregation, Algorithm, Content, Definition, Element, Field, FieldKind, Hit, Hits, Metric,
-    Query, Reducer, Reduction, Row, Search, Shape, SortBy, Source, Statistics, Step, Value,
-    VectorOptions,
+    Aggregation, Algorithm, Content, Definition, Element, Embedding, Field, FieldKind, Fusion, Hit,
+    Hits, Hybrid, Metric, Neighbors, Query, Reducer, Reduction, Row, Search, Shape, Similarity,
+    SortBy, Source, Statistics, Step, Value, VectorOptions,
 };
 use serde::de::DeserializeOwned;
 
@@ -46,7 +46,15 @@ pub struct Index {
 /// A search for the `count` documents whose vectors in `field` are nearest to `vector`, among those
 /// that match `filter`. The filter `*` matches all. The field's elements must be `f32`.
 pub fn nearest(filter: impl Into<Query>, field: &str, vector: &[f32], count: usize) -> Search {
-    let mut query = filter.into().vector("__nearest", vector);
+    knn(filter.into().vector("__nearest", vector), field, count)
+}
+
+/// Like [`nearest`], for the vector of a text. The field must have an [`Embedding`].
+pub fn nearest_to_text(filter: impl Into<Query>, field: &str, text: &str, count: usize) -> Search {
+    knn(filter.into().parameter("__nearest", text), field, count)
+}
+
+fn knn(mut query: Query, field: &str, count: usize) -> Search {
     let knn = format!(")=>[KNN {count} @{field} $__nearest]");
     query.text = [b"(", query.text.as_slice(), knn.as_bytes()].concat();
     Search::new(query).limit(0, count)
@@ -119,6 +127,11 @@ impl Index {
     /// The rows that result from the documents that match.
     pub async fn aggregate(&self, aggregation: Aggregation) -> Result<Vec<Row>> {
         on!(self.target, |db, _| search::aggregate(&mut db, &self.name, aggregation))
+    }
+
+    /// The best rows of a text query and a vector query together.
+    pub async fn hybrid(&self, hybrid: Hybrid) -> Result<Vec<Row>> {
+        on!(self.target, |db, _| search::hybrid(&mut db, &self.name, hybrid))
     }
 
     /// Like [`search`](Self::search) in an index of JSON documents, but returns each document as a

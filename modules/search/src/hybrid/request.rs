@@ -44,7 +44,7 @@ pub struct Hybrid {
 pub struct Similarity {
     /// The name of a VECTOR field.
     pub field: String,
-    /// The vector, as little-endian elements of the field's type.
+    /// The vector, as little-endian elements of the field's type. For an embedded field, it may be a text.
     pub vector: Vec<u8>,
     /// Which vectors match.
     pub neighbors: Neighbors,

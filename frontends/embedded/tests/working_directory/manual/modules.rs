@@ -61,6 +61,11 @@ async fn documents() -> ferrokit::Result<()> {
     assert_eq!((found.len(), found[0].0.price), (2, 120));
     assert!(found[0].1.distance.as_number() < found[1].1.distance.as_number());
 
+    use ferrokit::search::{Hybrid, Similarity};
+
+    let rows = products.hybrid(Hybrid::new("hiking", Similarity::new("embedding", &wish))).await?;
+    assert_eq!(rows[0].get("__key").unwrap().as_bytes().unwrap(), &b"product:2"[..]);
+
     use ferrokit::search::{Aggregation, Reducer, Reduction, Step};
 
     #[derive(Debug, PartialEq, Deserialize)]
