@@ -164,7 +164,7 @@ redis-programs: $(SERVER) ## BullMQ, Celery, RQ, Sidekiq, redis-py and redis-rs 
 	scripts/redis-programs --server $(SERVER)
 
 redis-modules: $(SERVER) ## redis-py's tests of the modules
-	scripts/redis-module-clients --server $(SERVER) --yardstick --protocol default \
+	scripts/redis-module-clients --server $(SERVER) --no-asyncio --protocol default \
 	  json probabilistic search timeseries vector-sets
 
 redis-cluster: $(SERVER) ## cluster mode: the manual's procedures, redis-cli, and faults while slots move
@@ -215,6 +215,14 @@ installation: ## install from packages and from git outside the checkout, and ru
 
 all-module-clients: $(SERVER) ## redis-py with each protocol, redisvl and LangChain (gigabytes)
 	scripts/redis-module-clients --server $(SERVER)
+
+local-embeddings: ## a model in the process: beside sentence-transformers, and in an example (gigabytes)
+	cargo build --locked --release -p ferrokit-server -p ferrokit-embedding --features ferrokit-server/local-embeddings \
+	  --bin ferrokit-server --example embed
+	scripts/local-embeddings --embed $(TARGET)/release/examples/embed --server $(TARGET)/release/ferrokit-server
+
+redis-py-suite: $(SERVER) ## all tests of redis-py that need one server without modules
+	scripts/redis-py-suite --server $(SERVER)
 
 all-cluster-clients: $(SERVER) ## redis-py, ioredis and BullMQ on a cluster
 	scripts/redis-cluster-clients --server $(SERVER)

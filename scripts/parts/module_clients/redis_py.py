@@ -13,21 +13,12 @@ from .common import FILES, Trial, Verdict, complaints_about
 
 # Left to itself, redis-py speaks RESP3, and turns the replies into those of RESP2 with parsers of their own.
 PROTOCOLS = {"2": "RESP2", "3": "RESP3", "default": "default"}
-
-
-@dataclass(frozen=True)
-class Part:
-    file: str
-    # The version of the server that sets the yardstick.
-    version: str
-
-
 PARTS = {
-    "json": Part("test_json.py", "7.4.7"),
-    "probabilistic": Part("test_bloom.py", "7.4.7"),
-    "search": Part("test_search.py", "7.4.7"),
-    "timeseries": Part("test_timeseries.py", "7.4.7"),
-    "vector-sets": Part("test_vsets.py", "8.8.0"),
+    "json": "test_json.py",
+    "probabilistic": "test_bloom.py",
+    "search": "test_search.py",
+    "timeseries": "test_timeseries.py",
+    "vector-sets": "test_vsets.py",
 }
 
 
@@ -47,13 +38,13 @@ class Suite:
     folder: Path
     part: str
     protocols: Sequence[str]
-    only_yardstick: bool
+    has_asyncio: bool
 
     def results(self, trial: Trial, protocol: str) -> list[Result]:
-        part = PARTS[self.part]
+        file = PARTS[self.part]
         label = PROTOCOLS[protocol]
-        arguments = [f"tests/{part.file}", "-p", "gates_of_redis_py", f"--yardstick={part.version}"]
-        arguments += ["--only-yardstick"] if self.only_yardstick else [f"tests/test_asyncio/{part.file}"]
+        arguments = [f"tests/{file}", "-p", "setting_of_redis_py"]
+        arguments += [f"tests/test_asyncio/{file}"] if self.has_asyncio else []
         arguments += [f"--protocol={protocol}"] if protocol != "default" else []
         with trial.serving() as server:
             arguments += [f"--redis-url=redis://{server}/0", f"--redis-mod-url=redis://{server}/0"]
@@ -66,9 +57,7 @@ class Suite:
         everything = []
         for protocol in self.protocols:
             results = self.results(trial, protocol)
-            yardstick = [result for result in results if "yardstick" in result.properties]
-            line = f"{self.part} {PROTOCOLS[protocol]}: yardstick {tally(yardstick)}"
-            lines.append(line if self.only_yardstick else f"{line}; all {tally(results)}")
+            lines.append(f"{self.part} {PROTOCOLS[protocol]}: {tally(results)}")
             everything += results
-        is_whole = not trial.match and not self.only_yardstick and set(self.protocols) == set(PROTOCOLS)
+        is_whole = not trial.match and self.has_asyncio and set(self.protocols) == set(PROTOCOLS)
         return Verdict(lines, complaints_about(self.part, everything, is_whole))

@@ -13,7 +13,7 @@ from parts.cluster_clients.redis_py import PYTEST
 from .common import FILES, RUN_SECS, Trial, Verdict, complaints_about
 
 EXAMPLE = ROOT / "frontends/resp/examples/semantic_search.py"
-# In tests/integration: those of indexes, of queries, and of the caches.
+# In tests/integration: those that need one server, and no further service or package.
 TESTS = [
     "test_search_index.py",
     "test_async_search_index.py",
@@ -32,6 +32,14 @@ TESTS = [
     "test_multi_field_sorting_integration.py",
     "test_search_results.py",
     "test_text_query_weights_integration.py",
+    "test_hybrid.py",
+    "test_svs_integration.py",
+    "test_no_proactive_module_checks.py",
+    "test_message_history.py",
+    "test_role_filter_get_recent.py",
+    "test_semantic_router.py",
+    "test_migration_v1.py",
+    "test_async_migration_v1.py",
     "test_llmcache.py",
     "test_embedcache.py",
 ]

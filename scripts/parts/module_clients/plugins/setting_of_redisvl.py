@@ -1,4 +1,4 @@
-"""A plugin of pytest. It gives the tests of redisvl our server instead of a container, and lifts their gates of versions."""
+"""A plugin of pytest. It gives the tests of redisvl our server instead of a container."""
 
 import os
 import sys
@@ -34,12 +34,6 @@ compose = types.ModuleType("testcontainers.compose")
 vars(compose)["DockerCompose"] = RunningServer
 sys.modules["testcontainers"] = types.ModuleType("testcontainers")
 sys.modules[compose.__name__] = compose
-
-
-@pytest.fixture(scope="session", autouse=True)
-def without_gates() -> Iterator[None]:
-    with mock.patch("tests.conftest.is_version_gte", return_value=True):
-        yield
 
 
 @pytest.fixture(scope="session", autouse=True)
