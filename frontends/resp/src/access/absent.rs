@@ -6,14 +6,8 @@
 use super::catalog::Catalog;
 
 const NAMES: &str = "
-    @array
-    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset
-    arnext arop arring arscan arseek arset
-    client|capa client|import-source
-    cluster|flushslot cluster|links cluster|migration cluster|slot-stats cluster|syncslots clusterscan
-    commandlog commandlog|get commandlog|help commandlog|len commandlog|reset
-    hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop
-    increx restore-asking script|show trimslots xcfgset xidmprecord xnack
+    client|import-source cluster|links cluster|migration cluster|syncslots
+    restore-asking trimslots xidmprecord
     vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim
     ft.add ft.drop";
 

@@ -291,7 +291,7 @@ fn series_and_rules_reach_a_replica_a_checkpoint_and_a_restart() {
 /// A field of TS.INFO.
 fn described(client: &mut Client, key: &str, field: &str) -> String {
     let info = client.ask(&format!("TS.INFO {key}"));
-    shown(&info.array().chunks(2).find(|pair| pair[0].text() == field).unwrap()[1])
+    shown(&info.array().chunks(2).find(|pair| pair[0].text() == field).expect(field)[1])
 }
 
 #[test]

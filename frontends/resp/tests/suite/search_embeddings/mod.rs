@@ -1,6 +1,7 @@
 //! Vector fields whose texts the server embeds.
 
 #![expect(clippy::disallowed_methods, reason = "an operator's files")]
+#![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod endpoint;
 
