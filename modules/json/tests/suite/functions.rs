@@ -114,7 +114,9 @@ fn functions_look_into_long_values() {
 
 #[test]
 fn expressions_have_limits_and_name_nothing_to_change() {
-    for path in ["$.a +", "$['box']~.w", "$['box']~~", "$.box.keys()~", "$.a.unknown()", "$.a + @.b"] {
+    for path in
+        ["$.a +", "$['box']~.w", "$['box']~~", "$.box.keys()~", "$.a.unknown()", "$.a + @.b"]
+    {
         assert!(Path::parse(path).is_err(), "{path}");
     }
     for opening in ["(", "- ", "abs("] {
