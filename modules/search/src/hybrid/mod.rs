@@ -19,6 +19,7 @@ use ferrokit_vectors::Metric;
 use self::fusion::Fused;
 pub use self::fusion::Fusion;
 use self::layout::Layout;
+use self::part::Documents;
 pub(crate) use self::part::Part;
 use self::ranking::Ranking;
 pub use self::request::{Hybrid, Neighbors, Similarity};
@@ -82,9 +83,8 @@ impl Prepared {
         name: &str,
     ) -> Result<FusedRows> {
         let (part, projection, mut pace) = self.rank(db, frontend, name).await?;
-        let mut db = db.at(DATABASE).unnoticed();
-        let load = async |key: &[u8]| projection.load(&mut db, key).await;
-        self.fuse(&part.text, &part.vector, load, &mut pace).await
+        let documents = Documents::Stored(db.at(DATABASE).unnoticed(), &projection);
+        self.fuse(&part.text, &part.vector, documents, &mut pace).await
     }
 
     /// Returns what [`merge`](Self::merge) or [`list`](Self::list) need of this server.
@@ -101,8 +101,8 @@ impl Prepared {
 
     pub(crate) async fn merge(&self, parts: Vec<Part>) -> Result<FusedRows> {
         let pace = &mut self.unhurried();
-        let Part { text, vector, mut documents, .. } = self.join(parts, pace).await?;
-        self.fuse(&text, &vector, async |key| Ok(documents.remove(key)), pace).await
+        let Part { text, vector, documents, .. } = self.join(parts, pace).await?;
+        self.fuse(&text, &vector, Documents::Sent(documents), pace).await
     }
 
     /// The rows of the text query and those of the vector query, which are not fused.
@@ -224,12 +224,11 @@ impl Prepared {
         part.vector.cut(self.vector_window(), pace).await
     }
 
-    /// `load` gives `None` for a document that has gone.
     async fn fuse(
         &self,
         text: &Ranking,
         vector: &Ranking,
-        mut load: impl AsyncFnMut(&[u8]) -> Result<Option<Row>>,
+        mut documents: Documents<'_>,
         pace: &mut Pace,
     ) -> Result<FusedRows> {
         let all = self.hybrid.fusion.fuse(&text.candidates, &vector.candidates, pace).await?;
@@ -240,7 +239,7 @@ impl Prepared {
             if self.hybrid.steps.is_empty() && !pipeline.wants_rows() {
                 break;
             }
-            if let Some(loaded) = load(fused.key).await? {
+            if let Some(loaded) = documents.take(fused.key).await? {
                 pipeline.push(0, self.layout.row_of(fused, loaded))?;
             }
             pace.after(1).await?;

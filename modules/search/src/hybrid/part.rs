@@ -75,3 +75,20 @@ impl Part {
         })
     }
 }
+
+/// Where the properties of the fused documents come from.
+pub(super) enum Documents<'d> {
+    Stored(Db<'d>, &'d Projection),
+    /// By the shards.
+    Sent(HashMap<Vec<u8>, Row>),
+}
+
+impl Documents<'_> {
+    /// `None` for a document that has gone.
+    pub(super) async fn take(&mut self, key: &[u8]) -> Result<Option<Row>> {
+        match self {
+            Self::Stored(db, projection) => projection.load(db, key).await,
+            Self::Sent(documents) => Ok(documents.remove(key)),
+        }
+    }
+}
