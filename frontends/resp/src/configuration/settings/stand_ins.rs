@@ -16,9 +16,6 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("syslog-enabled", "yes", "no"),
 ];
 
-/// The classes of `notify-keyspace-events` that are never published here.
-const ABSENT_EVENTS: &[u8] = b"aocSTIV";
-
 /// The modules that come with Redis 8, and how the names of their parameters begin. They only add
 /// commands and types. Any other module might restrict access.
 const MODULES: &[(&str, &[&str])] = &[
@@ -30,9 +27,6 @@ const MODULES: &[(&str, &[&str])] = &[
 
 /// The word that stands in for this one, or the same.
 pub(super) fn word(parameter: &str, word: &[u8]) -> Vec<u8> {
-    if parameter == "notify-keyspace-events" {
-        return word.iter().copied().filter(|class| !ABSENT_EVENTS.contains(class)).collect();
-    }
     let mut rows = WORDS.iter().filter(|(name, ..)| *name == parameter);
     let row = rows.find(|(_, theirs, _)| word.eq_ignore_ascii_case(theirs.as_bytes()));
     row.map_or(word, |(.., ours)| ours.as_bytes()).to_vec()

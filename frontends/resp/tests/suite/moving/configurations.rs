@@ -24,14 +24,20 @@ fn all_their_parameters_commands_and_categories_start_the_server() {
 #[test]
 fn what_stands_in_for_a_value_or_a_module_is_named() {
     let text = b"loadmodule /usr/lib/redis/modules/redisbloom.so\nbf-later-option 0.1\n\
-        maxmemory-policy allkeys-lrm\nnotify-keyspace-events Exoc\nshutdown-on-sigterm now safe\n";
+        maxmemory-policy allkeys-lrm\nshutdown-on-sigterm now safe\n";
     let place = Place::with(&[("a.conf", text)]);
     let log = &place.serve("a.conf").log;
-    for part in
-        ["redisbloom.so", "bf-later-option", "'allkeys-lru' is used", "'Ex' is used", "safe"]
-    {
+    for part in ["redisbloom.so", "bf-later-option", "'allkeys-lru' is used", "safe"] {
         assert!(log.contains(part), "{log}");
     }
+}
+
+#[test]
+fn a_file_can_name_the_newer_classes_of_events() {
+    let place = Place::with(&[("a.conf", "notify-keyspace-events haocESTIV\n".as_bytes())]);
+    let server = place.serve("a.conf");
+    let classes = server.client().ask("CONFIG GET notify-keyspace-events");
+    assert_eq!(classes.array()[1].text(), "haocESTIV");
 }
 
 #[test]
