@@ -18,6 +18,8 @@ pub struct Keys {
     pub access: Access,
     /// A remark in COMMAND INFO.
     pub notes: Option<&'static str>,
+    /// The distance of two keys that are [counted](KeyPlace::Counted).
+    pub counted_step: usize,
 }
 
 /// Where keys are.
@@ -54,7 +56,7 @@ pub enum KeyPlace {
 
 impl Keys {
     const fn new(place: KeyPlace, access: Access) -> Self {
-        Self { place, access, notes: None }
+        Self { place, access, notes: None, counted_step: 1 }
     }
 
     /// The key at an index.
@@ -87,6 +89,11 @@ impl Keys {
     /// As many keys as the argument at `index` says, behind it.
     pub const fn counted(index: usize, access: Access) -> Self {
         Self::new(KeyPlace::Counted(index), access)
+    }
+
+    /// The first argument of as many pairs as the argument at `index` says, behind it.
+    pub const fn of_counted_pairs(index: usize, access: Access) -> Self {
+        Self { counted_step: 2, ..Self::counted(index, access) }
     }
 
     /// The key behind a keyword that may stand anywhere from an index on.
@@ -131,8 +138,10 @@ impl Keys {
             }
             KeyPlace::Counted(index) => {
                 let count = args.integer(index).ok().and_then(|it| usize::try_from(it).ok());
-                let count = count.filter(|count| index + count < len).unwrap_or(0);
-                (index + 1..index + 1 + count).step_by(1)
+                let step = self.counted_step.max(1);
+                let count_max = len.saturating_sub(index + 1) / step;
+                let count = count.filter(|count| *count <= count_max).unwrap_or(0);
+                (index + 1..index + 1 + count * step).step_by(step)
             }
             KeyPlace::Behind { keyword, from } => {
                 let first = behind(keyword, from);

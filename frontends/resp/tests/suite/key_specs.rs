@@ -34,7 +34,13 @@ fn line(spec: &Value) -> String {
             let last = number(find, "lastkey");
             format!("at {first} to {last} by {}", number(find, "keystep"))
         }
-        ("index", "keynum") => format!("counted at {}", number(get(begin, "spec"), "index")),
+        ("index", "keynum") => {
+            let index = number(get(begin, "spec"), "index");
+            match number(get(find, "spec"), "keystep") {
+                1 => format!("counted at {index}"),
+                step => format!("counted at {index} by {step}"),
+            }
+        }
         ("keyword", "range") => {
             let begin = get(begin, "spec");
             let limit = number(get(find, "spec"), "limit");

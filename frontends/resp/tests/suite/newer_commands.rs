@@ -117,6 +117,7 @@ fn strings_are_written_under_conditions() {
          PEXPIRETIME a -> {LATER}
          PEXPIRETIME c -> -1
          COMMAND GETKEYS MSETEX 2 a 1 b 2 NX -> [a b]
+         COMMAND GETKEYS MSETEX 9223372036854775807 a 1 -> ERR Invalid arguments specified for command
          MSETEX 2 a 1 NX -> ERR wrong number of key-value pairs
          SET a 4 IFEQ 0 -> null
          SET a 1 IFEQ 3 GET -> 3

@@ -71,7 +71,9 @@ fn write_keys(reply: &mut Reply, keys: &Keys) {
         KeyPlace::Range { last, step, .. } => range(last as i64, number(step), 0),
         KeyPlace::Behind { .. } => range(0, 1, 0),
         KeyPlace::HalfBehind { .. } => range(-1, 1, 2),
-        KeyPlace::Counted(_) => ("keynum", [("keynumidx", 0), ("firstkey", 1), ("keystep", 1)]),
+        KeyPlace::Counted(_) => {
+            ("keynum", [("keynumidx", 0), ("firstkey", 1), ("keystep", number(keys.counted_step))])
+        }
         KeyPlace::Unknown => return write_spec(reply, "unknown", None, &[]),
     };
     write_spec(reply, kind, None, &fields);

@@ -2,7 +2,6 @@
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
-use ferrokit_protocol::Command;
 use ferrokit_redis::compared::{self, Comparison};
 use ferrokit_redis::{Refusal, RefusalKind};
 
@@ -44,8 +43,7 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .command("msetex", AtLeast(4), set_many)
         .flags(Flags::WRITE | Flags::DENYOOM)
-        .keys(Keys::unknown(Access::WRITTEN).notes("The first of each of `numkeys` pairs"))
-        .find_keys(keys_of_pairs)
+        .keys(Keys::of_counted_pairs(1, Access::WRITTEN))
         .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
         .summary("Stores strings in several keys at once, with a condition and an expiry.")
         .arguments(
@@ -56,11 +54,6 @@ pub(super) fn declare(commands: &mut Commands) {
         )
         .complexity("O(N) for N keys")
         .since("8.4.0");
-}
-
-fn keys_of_pairs(args: Command<'_>) -> Vec<(usize, Access)> {
-    let count = args.at_least(1, 1, INVALID_COUNT).unwrap_or(0);
-    (2..args.len()).step_by(2).take(count).map(|index| (index, Access::WRITTEN)).collect()
 }
 
 async fn set_many(cx: &mut Context<'_>) -> Outcome {
