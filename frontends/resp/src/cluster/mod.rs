@@ -76,8 +76,14 @@ impl Clustering {
         if let Some(agent) = self.agent.get()
             && let Err(error) = agent.step_down().await
         {
-            tracing::warn!(%error, "the server stops as a primary");
+            tracing::warn!(%error, "the shard is not handed over");
         }
+    }
+
+    /// Whether this server is the primary of a shard that has slots.
+    pub(crate) fn leads_slots(&self) -> bool {
+        let view = self.gate.view();
+        view.map.shard_led_by(view.node).is_some_and(|shard| !shard.slot_bounds.is_empty())
     }
 }
 

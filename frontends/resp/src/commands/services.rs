@@ -112,9 +112,16 @@ impl Services {
 
     /// Hands over and saves what an orderly end asks for. Returns whether the server may end.
     pub(crate) async fn prepare_shutdown(&self, flags: ShutdownFlags) -> bool {
-        if let Some(cluster) = self.cluster.as_ref().filter(|_| !flags.contains(ShutdownFlags::NOW))
-        {
-            cluster.step_down().await;
+        if let Some(cluster) = &self.cluster {
+            if flags.contains(ShutdownFlags::FAILOVER) || !flags.contains(ShutdownFlags::NOW) {
+                cluster.step_down().await;
+            }
+            let is_careful =
+                flags.contains(ShutdownFlags::SAFE) && !flags.contains(ShutdownFlags::FORCE);
+            if is_careful && cluster.leads_slots() {
+                tracing::error!("the server goes on: no replica has taken its slots");
+                return false;
+            }
         }
         self.persistence.prepare_shutdown(flags).await
     }

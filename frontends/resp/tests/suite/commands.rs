@@ -513,6 +513,10 @@ fn command() {
     client.check("COMMAND GETKEYS CONFIG NOPE x", "-ERR Invalid command specified\r\n");
     client.check("SHUTDOWN SAVE NOSAVE", SYNTAX);
     client.check("SHUTDOWN NOPE", SYNTAX);
+    client.check(
+        "SHUTDOWN FAILOVER",
+        "-ERR SHUTDOWN FAILOVER is only supported in cluster mode.\r\n",
+    );
     client.check("SHUTDOWN ABORT", "-ERR No shutdown in progress.\r\n");
     client.check("COMMAND DOCS nope", "*0\r\n");
 }

@@ -56,7 +56,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Stops the server, saving the data first unless told otherwise.")
         .arguments(
             "[save-selector(nosave=NOSAVE|save=SAVE)] [now=NOW@7.0.0] [force=FORCE@7.0.0] \
-                 [abort=ABORT@7.0.0]",
+                 [abort=ABORT@7.0.0] [safe=SAFE] [failover=FAILOVER]",
         )
         .complexity("O(1), or that of SAVE.")
         .since("1.0.0")
@@ -129,7 +129,7 @@ fn last_save(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-/// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]`: ends the server in order, without a reply.
+/// SHUTDOWN: ends the server in order, without a reply.
 /// Closing the engine makes the log durable. A checkpoint is taken if the client asks for one, or
 /// by default if `save` is configured.
 async fn shutdown(cx: &mut Context<'_>) -> Outcome {
@@ -142,6 +142,9 @@ async fn shutdown(cx: &mut Context<'_>) -> Outcome {
     }
     if flags.is_contradictory() {
         return Err(Refusal::SYNTAX);
+    }
+    if flags.contains(ShutdownFlags::FAILOVER) && cx.services.cluster.is_none() {
+        return Err(Refusal::text("ERR SHUTDOWN FAILOVER is only supported in cluster mode."));
     }
     if !flags.contains(ShutdownFlags::NOSAVE)
         && let Some(kind) = cx.services.scripts.running.busy()

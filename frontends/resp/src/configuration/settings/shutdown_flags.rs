@@ -15,6 +15,10 @@ bitflags! {
         const NOW = 1 << 2;
         /// End even if the checkpoint fails.
         const FORCE = 1 << 3;
+        /// Go on if this server is still the primary of some slots, unless `FORCE` is given.
+        const SAFE = 1 << 4;
+        /// Hand the shard to a replica, even with `NOW`.
+        const FAILOVER = 1 << 5;
     }
 }
 
@@ -30,11 +34,11 @@ impl ShutdownFlags {
 }
 
 impl ListValue for ShutdownFlags {
-    const HINT: &'static str = "default|save|nosave|now|force";
+    const HINT: &'static str = "default|save|nosave|now|force|safe|failover";
 
     fn parse(words: &[&[u8]]) -> Result<Self, Problem> {
-        const UNKNOWN: &str =
-            "argument(s) must be one of the following: default, save, nosave, now, force";
+        const UNKNOWN: &str = "argument(s) must be one of the following: default, save, nosave, \
+            now, force, safe, failover";
         if words.is_empty() {
             return Err(UNKNOWN.into());
         }

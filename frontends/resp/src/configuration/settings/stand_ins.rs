@@ -8,10 +8,6 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("log-format", "logfmt", "text"),
     ("maxmemory-policy", "allkeys-lrm", "allkeys-lru"),
     ("maxmemory-policy", "volatile-lrm", "volatile-lru"),
-    ("shutdown-on-sigint", "failover", "default"),
-    ("shutdown-on-sigint", "safe", "default"),
-    ("shutdown-on-sigterm", "failover", "default"),
-    ("shutdown-on-sigterm", "safe", "default"),
     ("supervised", "upstart", "no"),
     ("syslog-enabled", "yes", "no"),
 ];

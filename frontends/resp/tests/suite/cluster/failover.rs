@@ -164,3 +164,15 @@ fn a_minority_stops_until_it_is_recovered() {
     until("it serves", || survivor.ask("GET {b}") == text("1"));
     survivor.order("SET {a} 1");
 }
+
+#[test]
+fn a_safe_shutdown_needs_a_successor() {
+    let mut members: [Member; 3] = cluster(STEADY);
+    assert_error(members[1].ask("SHUTDOWN SAFE"), "ERR Errors trying to SHUTDOWN");
+    assert_error(members[0].ask("SHUTDOWN SAFE NOW"), "ERR Errors trying to SHUTDOWN");
+    let mut client = members[0].client();
+    client.send(b"SHUTDOWN SAFE NOW FAILOVER\r\n");
+    client.expect_end();
+    members[0].process.take().unwrap().expect_success();
+    until("the replica serves", || members[2].ask("GET {b}") == Value::Null);
+}

@@ -24,10 +24,10 @@ fn all_their_parameters_commands_and_categories_start_the_server() {
 #[test]
 fn what_stands_in_for_a_value_or_a_module_is_named() {
     let text = b"loadmodule /usr/lib/redis/modules/redisbloom.so\nbf-later-option 0.1\n\
-        maxmemory-policy allkeys-lrm\nshutdown-on-sigterm now safe\n";
+        maxmemory-policy allkeys-lrm\n";
     let place = Place::with(&[("a.conf", text)]);
     let log = &place.serve("a.conf").log;
-    for part in ["redisbloom.so", "bf-later-option", "'allkeys-lru' is used", "safe"] {
+    for part in ["redisbloom.so", "bf-later-option", "'allkeys-lru' is used"] {
         assert!(log.contains(part), "{log}");
     }
 }
