@@ -265,6 +265,12 @@ impl Saves {
         self.state().is_scheduled = true;
     }
 
+    /// Drops the scheduled checkpoint. If there is none, returns the purpose of the running save.
+    pub(crate) fn unschedule(&self) -> std::result::Result<(), Option<Purpose>> {
+        let mut state = self.state();
+        if std::mem::take(&mut state.is_scheduled) { Ok(()) } else { Err(state.running) }
+    }
+
     /// Begins a save that is scheduled or due. It is called every second.
     pub(crate) fn tick(self: &Arc<Self>, settings: &Settings, changes: u64) {
         self.unmark_if_changed(changes);

@@ -97,6 +97,10 @@ fn a_saved_server_can_be_opened_elsewhere() {
     until("it is rewritten", || idle(&mut client));
     assert!(!std::path::Path::new(&format!("{}.new", saving.checkpoint())).exists());
     client.check("BGSAVE SCHEDULE x", "-ERR syntax error\r\n");
+    client.check(
+        "BGSAVE CANCEL",
+        "-ERR Background saving is currently not in progress or scheduled\r\n",
+    );
     client.check("BGSAVE x", "-ERR syntax error\r\n");
     client.check("SAVE x", "-ERR wrong number of arguments for 'save' command\r\n");
 }

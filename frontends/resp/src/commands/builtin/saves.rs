@@ -25,7 +25,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .immediate("bgsave", AtLeast(1), bg_save)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_ASYNC_LOADING)
         .summary("Saves the data in the background.")
-        .arguments("[schedule=SCHEDULE@3.2.2]")
+        .arguments("[operation(schedule=SCHEDULE@3.2.2|cancel=CANCEL)]")
         .complexity("O(1)")
         .since("1.0.0")
         .changed("3.2.2", "`SCHEDULE` puts the save off while another job runs.");
@@ -80,11 +80,14 @@ async fn save(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-/// `BGSAVE [SCHEDULE]`.
+/// `BGSAVE [SCHEDULE|CANCEL]`.
 fn bg_save(cx: &mut Context<'_>) -> Outcome {
     let schedules = match cx.args.get(1) {
         None => false,
         Some(word) if cx.args.len() == 2 && word.eq_ignore_ascii_case(b"schedule") => true,
+        Some(word) if cx.args.len() == 2 && word.eq_ignore_ascii_case(b"cancel") => {
+            return cancel_save(cx);
+        }
         Some(_) => return Err(Refusal::SYNTAX),
     };
     check_capability(cx)?;
@@ -99,6 +102,22 @@ fn bg_save(cx: &mut Context<'_>) -> Outcome {
             return Err(Refusal::text(
                 "ERR Another child process is active (AOF?): can't BGSAVE right now. Use BGSAVE \
                  SCHEDULE in order to schedule a BGSAVE whenever possible.",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// An engine cannot stop a checkpoint, so only a save that has not begun is cancelled.
+fn cancel_save(cx: &mut Context<'_>) -> Outcome {
+    match cx.services.persistence.saves().unschedule() {
+        Ok(()) => cx.reply.status("Scheduled background saving cancelled"),
+        Err(Some(Purpose::Save | Purpose::Sync)) => {
+            return Err(Refusal::text("ERR A save that has begun cannot be cancelled"));
+        }
+        Err(Some(Purpose::Rewrite) | None) => {
+            return Err(Refusal::text(
+                "ERR Background saving is currently not in progress or scheduled",
             ));
         }
     }
