@@ -266,6 +266,7 @@ fn clients_are_listed_and_disconnected_by_any_filter() {
     for filter in ["NAME other DB 0", "NOT-FLAGS N", "IDLE 1000", "NOT-TYPE normal", "LIB-VER 1"] {
         assert_eq!(listed(filter), 0, "{filter}");
     }
+    assert_eq!(listed("NAME nobody NAME other"), 1);
     run(&mut client, "CLIENT KILL NOT-ID 900 901 NOT-DB 0 -> 1");
     other.expect_end();
 }

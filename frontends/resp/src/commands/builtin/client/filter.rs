@@ -1,5 +1,6 @@
 //! [`Filter`]: which clients CLIENT LIST shows, and CLIENT KILL disconnects.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use ferrokit_protocol::{parse_integer, shown};
@@ -18,7 +19,8 @@ type Test<'f> = Box<dyn Fn(&Client) -> bool + 'f>;
 /// Tests that a client must all pass.
 #[derive(Default)]
 pub(super) struct Filter<'f> {
-    tests: Vec<Test<'f>>,
+    /// By the name of the option. As in Redis, a repeated option has its last value.
+    tests: BTreeMap<Vec<u8>, Test<'f>>,
     /// SKIPME.
     pub(super) spares_self: Option<bool>,
 }
@@ -26,8 +28,8 @@ pub(super) struct Filter<'f> {
 impl<'f> Filter<'f> {
     /// Only the client with this address passes.
     pub(super) fn of_peer(address: &'f [u8]) -> Self {
-        let test = move |client: &Client| client.peer.to_string().as_bytes() == address;
-        Self { tests: vec![Box::new(test)], spares_self: Some(false) }
+        let test: Test<'f> = Box::new(move |client| client.peer.to_string().as_bytes() == address);
+        Self { tests: BTreeMap::from([(b"addr".to_vec(), test)]), spares_self: Some(false) }
     }
 
     /// Parses options and their values. `check_id` gets each id, or `None` if the first is no number.
@@ -57,14 +59,14 @@ impl<'f> Filter<'f> {
                 name => test_of(cx, name, value)?,
             };
             let is_negated = negated.is_some();
-            filter.tests.push(Box::new(move |client| test(client) != is_negated));
+            filter.tests.insert(option, Box::new(move |client| test(client) != is_negated));
         }
         Ok(filter)
     }
 
     pub(super) fn admits(&self, client: &Client, own_id: u64) -> bool {
         let is_spared = self.spares_self == Some(true) && client.id == own_id;
-        !is_spared && self.tests.iter().all(|test| test(client))
+        !is_spared && self.tests.values().all(|test| test(client))
     }
 }
 
