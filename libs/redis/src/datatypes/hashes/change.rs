@@ -134,12 +134,12 @@ impl<'h, 'c> HashChange<'h, 'c> {
         Ok(true)
     }
 
-    /// See [`Collection::pace`].
     fn count_change(&mut self, field: &[u8]) {
         self.changes += 1;
         self.changed.extend(self.hash.store().subkeys([field]));
     }
 
+    /// See [`Collection::pace`].
     pub(super) async fn pace(&self, fields_done: usize) {
         self.hash.pace(fields_done).await;
     }
