@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use ferrokit_embedding::Error;
 use ferrokit_json::{self as json, Path};
 use ferrokit_module::builtin::Condition;
 use ferrokit_module::store::Tally;
@@ -59,6 +60,9 @@ struct State {
     /// In a row.
     failures: u32,
     retry_at: Duration,
+    /// A failure halves the next batch, since its size or one text may be the cause. A success
+    /// doubles it.
+    texts_max: Option<usize>,
 }
 
 struct Batch {
@@ -112,19 +116,18 @@ impl Field<'_> {
             return Ok(Some(FILLING_TIME));
         }
         if let Some(batch) = &state.batch {
-            match batch.vectors.get() {
-                None => return Ok(Some(POLL_TIME)),
-                Some(Err(error)) => {
-                    let model = shown(&self.embedded.embedding.model);
-                    let refusal = refusals::not_embedded(model, error);
-                    let failure = Failure { refusal, retry_after: error.retry_after };
+            let Some(outcome) = batch.vectors.get() else { return Ok(Some(POLL_TIME)) };
+            match self.usable(outcome) {
+                // If the device is full, the vectors wait in the batch.
+                Ok(vectors) => self.store_batch(&mut db, &batch.documents, vectors).await?,
+                Err(failure) => {
+                    state.texts_max = Some(batch.documents.len().div_ceil(2));
                     state.batch = None;
                     return Err(failure);
                 }
-                // If the device is full, the vectors wait in the batch.
-                Some(Ok(vectors)) => self.store_batch(&mut db, &batch.documents, vectors).await?,
             }
-            *state = State { next_id: state.next_id, ..State::default() };
+            let texts_max = state.texts_max.and_then(|texts| texts.checked_mul(2));
+            *state = State { next_id: state.next_id, texts_max, ..State::default() };
             self.index.set_embedding_error(self.embedded.field, None);
         }
         self.index.try_catch_up(&mut db, false, Duration::ZERO).await?;
@@ -132,12 +135,30 @@ impl Field<'_> {
             self.index.set_embedding_error(self.embedded.field, None);
             return Ok(self.index.may_change_unasked().then_some(FILLING_TIME));
         }
-        state.batch = self.begin_batch(&mut db, &mut state.next_id).await?;
+        state.batch = self.begin_batch(&mut db, &mut state.next_id, state.texts_max).await?;
         Ok(Some(if state.batch.is_some() || state.next_id > 0 { POLL_TIME } else { FILLING_TIME }))
     }
 
+    /// The vectors of a batch, unless the call has failed or one of them has another length.
+    fn usable<'v>(&self, outcome: &'v Result<Vectors, Error>) -> Result<&'v Vectors, Failure> {
+        let vectors = outcome.as_ref().map_err(|error| {
+            let refusal = refusals::not_embedded(shown(&self.embedded.embedding.model), error);
+            Failure { refusal, retry_after: error.retry_after }
+        })?;
+        let wanted = self.embedded.dimensions;
+        match vectors.iter().flatten().find(|vector| vector.len() != wanted) {
+            Some(wrong) => Err(refusals::other_dimensions(wrong.len(), wanted).into()),
+            None => Ok(vectors),
+        }
+    }
+
     /// Also removes the vectors of documents that have no text.
-    async fn begin_batch(&self, db: &mut Db<'_>, next_id: &mut u32) -> Result<Option<Batch>> {
+    async fn begin_batch(
+        &self,
+        db: &mut Db<'_>,
+        next_id: &mut u32,
+        texts_max: Option<usize>,
+    ) -> Result<Option<Batch>> {
         let field = self.embedded.field;
         let embedder = self.catalog.embedders.of(&self.embedded.embedding)?;
         if self.index.next_unembedded(field, *next_id).is_none() {
@@ -147,6 +168,9 @@ impl Field<'_> {
         let mut texts = Vec::new();
         let mut bytes = 0;
         for _ in 0..embedder.limits.batch_texts {
+            if texts_max == Some(texts.len()) {
+                break;
+            }
             let Some((id, key)) = self.index.next_unembedded(field, *next_id) else {
                 *next_id = 0;
                 break;
@@ -181,12 +205,9 @@ impl Field<'_> {
         documents: &[(Vec<u8>, u64)],
         vectors: &Vectors,
     ) -> Result<()> {
-        let Embedded { field, dimensions, .. } = *self.embedded;
+        let field = self.embedded.field;
         for ((key, fingerprint), vector) in documents.iter().zip(vectors) {
             let why = match vector {
-                Ok(it) if it.len() != dimensions => {
-                    return Err(refusals::other_dimensions(it.len(), dimensions));
-                }
                 Ok(vector) => match self.store(db, key, *fingerprint, Some(vector)).await {
                     Err(Refusal::Text(why)) if self.job.may_write(None) => why.into_owned(),
                     stored => {

@@ -80,6 +80,7 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
         None if texts.iter().any(|text| text.contains("poison")) => {
             (400, "", json!({ "error": { "message": "it is poisonous" } }).to_string())
         }
+        None if texts.iter().any(|text| text.contains("whale")) => (500, "", "too large".into()),
         None => (200, "", vectors_of(&texts).to_string()),
     };
     let length = body.len();

@@ -187,6 +187,29 @@ fn a_rejected_text_holds_up_no_other() {
 }
 
 #[test]
+fn a_text_at_which_the_endpoint_fails_does_not_keep_others_from_their_vectors() {
+    let endpoint = Endpoint::start();
+    let server = start(&endpoint, "");
+    let client = &mut server.client();
+    ["n:1 text whale", "n:2 text dog"].iter().for_each(|it| _ = client.ask(&format!("HSET {it}")));
+    create(client);
+    await_info(client, "embedding_backlog 1 texts_embedded 1");
+    assert_eq!(nearest(client, "dog"), "1 n:2");
+}
+
+#[test]
+fn a_vector_of_another_length_is_asked_for_again() {
+    let endpoint = Endpoint::start();
+    let server = start(&endpoint, "");
+    let client = &mut server.client();
+    create(client);
+    endpoint.state().answers.push_back((200, "", r#"{"data":[{"embedding":[]}]}"#));
+    client.ask("HSET n:1 text cat");
+    await_info(client, "embedding_backlog 0 texts_embedded 1");
+    assert_eq!(endpoint.take_texts(), ["cat", "cat"]);
+}
+
+#[test]
 fn failures_are_shown_and_tried_again_when_the_endpoint_says() {
     let endpoint = Endpoint::start();
     let directory = Directory::new();
