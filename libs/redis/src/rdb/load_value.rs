@@ -271,11 +271,15 @@ impl<'a> ValueLoader<'a> {
         }
         let mut payload = PayloadWriter::new(name, version);
         module::read_items(&mut self.input, Some(&mut payload))?;
+        let payload = payload.finish();
+        if self.store.types().is_empty_payload(name, version, &payload) {
+            return Ok(Outcome::Expired);
+        }
         let options =
             RestoreOptions { expire_at: target.expire_at, replaces: true, ..Default::default() };
         let mut tally = Tally::default();
         let mut db = self.writer.db(target.database, &mut tally);
-        let restored = db.restore(target.key, &payload.finish(), &options).await;
+        let restored = db.restore(target.key, &payload, &options).await;
         self.outcome_of(restored.map(drop), tally).await
     }
 

@@ -30,6 +30,8 @@ impl ValueType for Dictionary {
     /// Far above the versions of RediSearch, whose payloads have another form.
     const PAYLOAD_VERSION: u16 = 1000;
     const OLDEST_PAYLOAD_VERSION: u16 = REDIS_VERSION;
+    /// Redis keeps the key after FT.SUGDEL of the last suggestion.
+    const PAYLOAD_BEGINS_WITH_COUNT: bool = true;
 
     async fn dump(&self, value: &mut ValueReader<'_>, payload: &mut PayloadWriter) -> Result<()> {
         payload.unsigned(value.table_len() as u64);

@@ -90,3 +90,12 @@ fn a_later_version_may_have_further_numbers() {
     scores.iter().rev().for_each(|at| data.items.insert(at + 2, Item::Integer(0)));
     assert!(import(&case, &loaded).records.keys().eq(expected.keys()));
 }
+
+#[test]
+fn a_key_without_suggestions_counts_as_an_empty_collection() {
+    let case = Case::new("memory:", 1);
+    let mut file: &[u8] = include_bytes!("../fixtures/emptied-suggestions.rdb");
+    let loaded = block_on(rdb::load(case.store(), &mut file, Default::default(), &mut |_| {}));
+    let loaded = loaded.unwrap();
+    assert_eq!((loaded.keys, loaded.expired_keys), (1, 1));
+}

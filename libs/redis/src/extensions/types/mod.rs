@@ -77,6 +77,10 @@ pub trait ValueType: Send + Sync + 'static {
     /// RESTORE refuses an earlier version, and the import of a file treats it as an unknown type.
     const OLDEST_PAYLOAD_VERSION: u16 = 0;
 
+    /// Whether a payload whose only item is 0 is a value without elements. The import of a file
+    /// leaves such a key out, as it does an empty list.
+    const PAYLOAD_BEGINS_WITH_COUNT: bool = false;
+
     /// DUMP: writes a value as the items of a payload.
     fn dump(
         &self,

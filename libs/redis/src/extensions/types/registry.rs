@@ -35,6 +35,7 @@ impl Store {
             name: T::NAME,
             payload_version: T::PAYLOAD_VERSION,
             oldest_payload_version: T::OLDEST_PAYLOAD_VERSION,
+            payload_begins_with_count: T::PAYLOAD_BEGINS_WITH_COUNT,
             rust_type: TypeId::of::<T>(),
             methods: Arc::new(value_type),
         };
@@ -70,6 +71,7 @@ pub(crate) struct Registered {
     pub(super) name: TypeName,
     pub(super) payload_version: u16,
     oldest_payload_version: u16,
+    payload_begins_with_count: bool,
     rust_type: TypeId,
     pub(super) methods: Arc<dyn Methods>,
 }
@@ -101,6 +103,13 @@ impl TypeRegistry {
     /// Whether a type is registered, and its payloads of that version are not another program's.
     pub(crate) fn knows(&self, name: TypeName, version: u16) -> bool {
         self.0.iter().any(|it| it.name == name && version >= it.oldest_payload_version)
+    }
+
+    /// Whether a payload of this type and version is a value without elements.
+    pub(crate) fn is_empty_payload(&self, name: TypeName, version: u16, payload: &[u8]) -> bool {
+        let mut empty = PayloadWriter::new(name, version);
+        empty.unsigned(0);
+        self.named(name).is_ok_and(|it| it.payload_begins_with_count) && payload == empty.finish()
     }
 
     /// Fails unless `T` itself is registered. Another type of its name would misread the values.
