@@ -96,6 +96,26 @@ fn a_rule_may_have_unknown_figures_but_no_unknown_aggregator() {
     assert!(case.restore("raw", &unknown).unwrap_err().to_string().contains("unknown aggregator"));
 }
 
+#[test]
+fn a_series_may_count_a_sample_that_redis_has_lost() {
+    const NEWEST_TIME: usize = 4;
+    const SAMPLES: usize = 6;
+    let case = Case::in_memory();
+    case.restore("plain", RAW).unwrap();
+    let shifted = |distance: i64| {
+        changed(|items| {
+            for index in [NEWEST_TIME, SAMPLES] {
+                let Item::Integer(number) = &mut items[index] else { panic!("item {index}") };
+                *number = number.wrapping_add_signed(distance);
+            }
+        })
+    };
+    case.restore("lossy", &shifted(1)).unwrap();
+    assert_eq!(case.samples("lossy"), case.samples("plain"));
+    case.restore("again", &case.dump("lossy")).unwrap();
+    assert!(case.restore("raw", &shifted(-1)).is_err());
+}
+
 fn damage(items: &mut Vec<Item>, random: &mut SmallRng) {
     let index = random.random_range(0..items.len());
     match (&mut items[index], random.random_range(0..5)) {

@@ -43,7 +43,7 @@ struct Head {
     labels: Labels,
 }
 
-/// Fills an empty value. The samples must agree with all counts and ends that the payload states.
+/// Fills an empty value. The samples must agree with the count and the end of each chunk.
 pub(super) async fn import(
     payload: &mut PayloadReader<'_>,
     value: &mut ValueWriter<'_>,
@@ -69,8 +69,9 @@ pub(super) async fn import(
         pacer.spend(1).await;
     }
     let newest = state.header.newest;
-    check(numbers.is_empty() && count == head.samples)?;
-    check(newest.is_none_or(|it| it.timestamp == head.newest.timestamp))?;
+    // RedisTimeSeries 1.12 can lose a sample when it inserts a late one, and goes on counting it.
+    check(numbers.is_empty() && count <= head.samples)?;
+    check(newest.is_none_or(|it| it.timestamp <= head.newest.timestamp))?;
 
     let rules = rules.into_iter().map(|rule| rule.finish(newest)).collect();
     state.links = Links { source: head.source, rules };
