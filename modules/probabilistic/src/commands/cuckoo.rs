@@ -173,7 +173,8 @@ async fn reserve(call: &mut Call<'_>) -> Outcome {
     }
     let capacity = integer(args, 2, BAD_CAPACITY)?;
     let mut options = Options { capacity, ..defaults(call.frontend) };
-    for index in (3..args.len()).step_by(2) {
+    // Redis goes by the first value of a repeated option.
+    for index in (3..args.len()).step_by(2).rev() {
         if args.is(index, "BUCKETSIZE") {
             let refusal = out_of_range("BUCKETSIZE", 1, u8::MAX);
             options.bucket_size = integer(args, index + 1, refusal)?;

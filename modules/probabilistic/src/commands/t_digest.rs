@@ -212,7 +212,8 @@ async fn merge(call: &mut Call<'_>) -> Outcome {
         } else {
             require(args.is(index, "COMPRESSION"), WRONG_KEYWORD)?;
             index += 1;
-            options.compression = Some(compression(args, index)?);
+            // Redis goes by the first value of a repeated option.
+            options.compression.get_or_insert(compression(args, index)?);
         }
         index += 1;
     }

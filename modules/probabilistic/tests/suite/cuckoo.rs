@@ -78,7 +78,7 @@ fn the_commands_answer_as_documented() {
          CF.RESERVE new 3 => -Capacity must be at least (BucketSize * 2)
          CF.RESERVE new 99 BUCKETSIZE 0 => -BUCKETSIZE: value must be an integer between 1 and 255, inclusive.
          CF.RESERVE new 9223372036854775807 => -ERR the filter or sketch would be larger than 1 TiB
-         CF.RESERVE new 1000 EXPANSION 3 MAXITERATIONS 5 BUCKETSIZE 3 => +OK
+         CF.RESERVE new 1000 EXPANSION 3 MAXITERATIONS 5 BUCKETSIZE 3 BUCKETSIZE 8 => +OK
          CF.DEBUG new => bktsize:3 buckets:512 items:0 deletes:0 filters:1 max_iterations:5 expansion:4
          CF.RESERVE key 4 => +OK",
     );

@@ -188,3 +188,10 @@ fn a_digest_refuses_more_observations_than_a_rank_can_count() {
     assert_eq!(merges, 61);
     Case::restored(&case.dump()).check("TDIGEST.QUANTILE key 0 1 => *2 ,1 ,3");
 }
+
+#[test]
+fn the_first_compression_of_a_merge_holds() {
+    let case = Case::in_memory();
+    case.check("TDIGEST.CREATE a => +OK\nTDIGEST.MERGE b 1 a COMPRESSION 50 COMPRESSION 70 => +OK");
+    assert!(case.ask("TDIGEST.INFO b").contains("+Compression :50 "));
+}
