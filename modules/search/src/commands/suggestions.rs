@@ -1,6 +1,6 @@
 //! The handlers of FT.SUGADD, FT.SUGGET, FT.SUGDEL and FT.SUGLEN.
 
-use ferrokit_module::{Call, Outcome};
+use ferrokit_module::{Call, Outcome, Result};
 
 use super::definitions::words_from;
 use super::queries::unhurried;
@@ -8,12 +8,21 @@ use crate::refusals::INVALID_WEIGHT;
 use crate::suggestions::{self, Completion, Suggestion};
 use crate::words::Words;
 
+/// Redis takes any bytes, and refusing them would end the link to it.
+fn text_of(call: &Call<'_>) -> Result<String> {
+    let bytes = [call.args.at(2)];
+    if call.frontend.is_replaying() {
+        return Ok(String::from_utf8_lossy(bytes[0]).into_owned());
+    }
+    Words::new(&bytes).string()
+}
+
 pub(super) async fn add(call: &mut Call<'_>) -> Outcome {
     let key = call.args.at(1);
-    let words = words_from(call, 2);
+    let text = text_of(call)?;
+    let words = words_from(call, 3);
     let mut words = Words::new(&words);
-    let text = words.text()?;
-    let mut suggestion = Suggestion::new(text, words.float().map_err(|_| INVALID_WEIGHT)?);
+    let mut suggestion = Suggestion::new(&text, words.float().map_err(|_| INVALID_WEIGHT)?);
     let mut increments = false;
     while let Some(option) = words.keyword() {
         match &*option {
@@ -63,9 +72,8 @@ pub(super) async fn get(call: &mut Call<'_>) -> Outcome {
 }
 
 pub(super) async fn delete(call: &mut Call<'_>) -> Outcome {
-    let words = words_from(call, 2);
-    let text = Words::new(&words).text()?;
-    let existed = suggestions::remove(&mut call.db, call.args.at(1), text).await?;
+    let text = text_of(call)?;
+    let existed = suggestions::remove(&mut call.db, call.args.at(1), &text).await?;
     call.reply.integer(existed.into());
     Ok(())
 }

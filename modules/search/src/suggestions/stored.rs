@@ -65,7 +65,7 @@ impl ValueType for Dictionary {
             Ok::<_, DumpError>(bytes)
         };
         for _ in 0..payload.unsigned()? {
-            let text = String::from_utf8(string(payload)?).map_err(|_| DumpError::Format)?;
+            let text = String::from_utf8_lossy(&string(payload)?).into_owned();
             let entry = Entry::new(text, payload.double()?, string(payload)?);
             let entry = entry.map_err(|_| DumpError::Format)?;
             if entry.text.is_empty() || !put(value, &entry).await? {

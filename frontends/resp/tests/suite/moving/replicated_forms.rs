@@ -142,6 +142,13 @@ fn index_commands_may_be_repeated_or_name_an_index_that_only_redis_has() {
     place_with("FT._DROPIFX older").expect("import sent.aof", 1, "no such index");
 }
 
+#[cfg(feature = "search")]
+#[test]
+fn a_suggestion_that_is_not_utf8_is_taken_from_redis() {
+    let sent = b"*4\r\n$9\r\nFT.SUGADD\r\n$1\r\ns\r\n$4\r\ncaf\xe9\r\n$1\r\n1\r\n";
+    Place::with(&[("sent.aof", sent)]).expect("import sent.aof", 0, "imported");
+}
+
 #[cfg(feature = "timeseries")]
 #[test]
 fn an_increment_without_a_time_gets_the_present() {
