@@ -30,6 +30,8 @@ pub struct Call<'c> {
     pub reach: Reach,
     /// What [`scatter`](Self::scatter) has left for the server.
     pub gather: Option<Gather>,
+    /// What a [scattered](Self::scatter) request gets behind its own arguments.
+    pub further_arguments: Vec<Vec<u8>>,
     /// Whether the client can wait. It cannot within EXEC or a script, in a command that is
     /// replayed, and after the timeout of [`wait_for_keys`](Self::wait_for_keys).
     pub may_wait: bool,
@@ -50,6 +52,7 @@ impl<'c> Call<'c> {
             frontend: &NoFrontend,
             reach: Reach::Whole,
             gather: None,
+            further_arguments: Vec::new(),
             may_wait: false,
             wait: None,
             resumed: None,

@@ -109,8 +109,10 @@ pub(super) fn forward_wait(cx: &mut Context<'_>) -> Result<bool, Refusal> {
 }
 
 /// Has the connection send the current request to every shard.
-pub(super) fn scatter(cx: &mut Context<'_>, gather: Gather) {
-    let part = Part::new(Target::Shard(0)).with(cx.args.from(0));
+pub(super) fn scatter(cx: &mut Context<'_>, gather: Gather, further: &[Vec<u8>]) {
+    let mut words: Vec<&[u8]> = cx.args.from(0).collect();
+    words.extend(further.iter().map(Vec::as_slice));
+    let part = Part::new(Target::Shard(0)).with(words);
     let errand = Errand::new(vec![part], Merge::Any, cx.entry.flags.contains(Flags::WRITE));
     send(cx, Errand { gather: Mutex::new(Some(gather)), ..errand });
 }

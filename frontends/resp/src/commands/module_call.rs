@@ -21,7 +21,7 @@ const NOT_IN_TRANSACTION: Refusal = Refusal::text(
 /// What remains to be done when a handler has returned.
 enum Sequel {
     None,
-    Scatter(Gather),
+    Scatter(Gather, Vec<Vec<u8>>),
     Wait(Box<Wait>),
 }
 
@@ -60,7 +60,7 @@ pub(super) async fn run(cx: &mut Context<'_>, handler: &dyn Handler) -> Outcome 
     };
     match sequel {
         Sequel::None => {}
-        Sequel::Scatter(gather) => forwarding::scatter(cx, gather),
+        Sequel::Scatter(gather, further) => forwarding::scatter(cx, gather, &further),
         Sequel::Wait(wait) => {
             // The answer of a shard begins anew in the next run.
             cx.reply.rewind(mark);
@@ -127,7 +127,7 @@ async fn run_checked(
     }
     match (call.reach, call.gather.take()) {
         (Reach::Scattered, Some(gather)) if call.reply.mark() == mark => {
-            return Ok(Sequel::Scatter(gather));
+            return Ok(Sequel::Scatter(gather, call.further_arguments));
         }
         (_, Some(_)) => return Err(mistake(entry, "scattered a request that it answers")),
         (_, None) => {}

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ferrokit_module::env::Env;
 use ferrokit_module::{Call, Outcome, Reach, Reply, Result};
 
-use super::definitions::{name_at, words_from};
+use super::definitions::name_at;
 use super::queries::{Profiler, cursors_of, limits_of, unhurried};
 use super::report::{Report, millis};
 use super::results::write_row;
@@ -24,7 +24,7 @@ use crate::words::Words;
 const QUERIES: [&str; 2] = ["SEARCH", "VSIM"];
 
 pub(super) async fn hybrid(call: &mut Call<'_>) -> Outcome {
-    let words = words_from(call, 2);
+    let words = texts::query_words(call);
     run(call, Words::new(&words), None).await
 }
 

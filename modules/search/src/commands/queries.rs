@@ -37,17 +37,17 @@ pub(super) fn unhurried(env: &Env) -> Pace {
 }
 
 pub(super) async fn search(call: &mut Call<'_>) -> Outcome {
-    let words = words_from(call, 2);
+    let words = texts::query_words(call);
     run_search(call, Words::new(&words), None).await
 }
 
 pub(super) async fn aggregate(call: &mut Call<'_>) -> Outcome {
-    let words = words_from(call, 2);
+    let words = texts::query_words(call);
     run_aggregation(call, Words::new(&words), None).await
 }
 
 pub(super) async fn profile(call: &mut Call<'_>) -> Outcome {
-    let words = words_from(call, 2);
+    let words = texts::query_words(call);
     let mut words = Words::new(&words);
     let command = words.keyword().unwrap_or_default();
     if !matches!(&*command, "SEARCH" | "AGGREGATE" | "HYBRID") {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ferrokit_module::Result;
 
 use super::{Embedder, Embedders};
+use crate::codec::{Decoder, Encoder};
 use crate::refusals::{self, shown};
 use crate::schema::Schema;
 use crate::syntax::{Tree, VectorClause};
@@ -14,7 +15,41 @@ const TEXTS_MAX: usize = 16;
 
 /// The texts of a query that were embedded.
 #[derive(Default)]
-pub(crate) struct QueryVectors(Vec<(Question, Vec<f32>)>);
+pub(crate) struct QueryVectors(Vec<QueryVector>);
+
+struct QueryVector {
+    model: String,
+    text: String,
+    /// Little-endian numbers of single precision.
+    bytes: Vec<u8>,
+}
+
+impl QueryVectors {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = Encoder::default();
+        out.list(&self.0, |out, vector| {
+            out.bytes(&vector.model);
+            out.bytes(&vector.text);
+            out.bytes(&vector.bytes);
+        });
+        out.0
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self> {
+        let vector = |input: &mut Decoder<'_>| {
+            Ok(QueryVector { model: input.string()?, text: input.string()?, bytes: input.vec()? })
+        };
+        Decoder(bytes).list(vector).map(Self)
+    }
+
+    fn find(&self, model: &str, text: &str) -> Option<&[u8]> {
+        self.0.iter().find(|it| it.model == model && it.text == text).map(|it| &*it.bytes)
+    }
+}
 
 /// A text, and the embedder that its field has.
 pub(crate) struct Question {
@@ -43,18 +78,21 @@ pub(crate) fn replace_texts(
         if text.trim().is_empty() {
             return Err(refusals::EMPTY_QUERY_TEXT);
         }
+        if let Some(bytes) = known.find(&embedded.embedding.model, text) {
+            let dimensions = bytes.len() / size_of::<f32>();
+            if dimensions != embedded.dimensions {
+                return Err(refusals::other_dimensions(dimensions, embedded.dimensions));
+            }
+            clause.vector = bytes.to_vec();
+            continue;
+        }
         let embedder = Arc::clone(embedders.of(&embedded.embedding)?);
         let is_asked = |it: &Question| Arc::ptr_eq(&it.embedder, &embedder) && it.text == text;
-        match known.0.iter().find(|(question, _)| is_asked(question)) {
-            Some((_, vector)) if vector.len() == embedded.dimensions => {
-                clause.vector = vector.iter().flat_map(|number| number.to_le_bytes()).collect();
-            }
-            Some((_, it)) => return Err(refusals::other_dimensions(it.len(), embedded.dimensions)),
-            None if questions.iter().any(is_asked) => {}
-            None if questions.len() == TEXTS_MAX => {
-                return Err(refusals::too_many_texts(TEXTS_MAX));
-            }
-            None => questions.push(Question { text: text.to_owned(), embedder }),
+        if !questions.iter().any(is_asked) {
+            questions.push(Question { text: text.to_owned(), embedder });
+        }
+        if questions.len() > TEXTS_MAX {
+            return Err(refusals::too_many_texts(TEXTS_MAX));
         }
     }
     Ok(questions)
@@ -74,12 +112,12 @@ pub(crate) async fn embed_texts(
     questions: Vec<Question>,
     mut known: QueryVectors,
 ) -> Result<QueryVectors> {
-    for question in questions {
-        let embedder = &question.embedder;
-        let vector = embedder.embed_query(question.text.trim()).await;
-        let vector =
-            vector.map_err(|why| refusals::not_embedded(shown(embedder.model.name()), why));
-        known.0.push((question, vector?));
+    for Question { embedder, text } in questions {
+        let model = embedder.model.name().to_owned();
+        let vector = embedder.embed_query(text.trim()).await;
+        let vector = vector.map_err(|why| refusals::not_embedded(shown(&model), why))?;
+        let bytes = vector.iter().flat_map(|number| number.to_le_bytes()).collect();
+        known.0.push(QueryVector { model, text, bytes });
     }
     Ok(known)
 }

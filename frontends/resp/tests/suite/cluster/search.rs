@@ -2,6 +2,8 @@
 
 use super::{Member, STEADY, await_whole, cluster};
 use crate::search::{CREATE, flat, fused, profile_of};
+use crate::search_embeddings::VECTOR;
+use crate::search_embeddings::endpoint::Endpoint;
 use crate::support::{Value, until};
 
 fn check(member: &Member) {
@@ -75,4 +77,21 @@ fn shards_that_differ_fail_a_query_until_the_definition_is_repeated() {
     ask("FT.CREATE index PREFIX 1 item: SCHEMA name TAG");
     assert!(ask("FT.SEARCH index *").contains("different definitions"));
     assert!(ask("FT.AGGREGATE index *").contains("different definitions"));
+}
+
+#[test]
+fn the_text_of_a_query_is_embedded_once_for_all_shards() {
+    let endpoint = Endpoint::start();
+    let declaration = endpoint.declaration("model=counter");
+    let [low, high] = cluster(&[STEADY, &["--search-embedders", &declaration]].concat());
+    high.order(&format!("FT.CREATE index SCHEMA text TEXT v {VECTOR} SOURCE text"));
+    assert_eq!(low.ask("HSET b text cat"), Value::Integer(1));
+    assert_eq!(high.ask("HSET a text dog"), Value::Integer(1));
+    until("both are embedded", || flat(&low.ask("FT.INFO index")).contains("texts_embedded 2"));
+    endpoint.take_texts();
+    for member in [&low, &high] {
+        let query = "FT.SEARCH index *=>[KNN$k@v$q] PARAMS 4 k 2 q dog NOCONTENT DIALECT 2";
+        assert_eq!(flat(&member.ask(query)), "2 a b");
+        assert_eq!(endpoint.take_texts(), ["dog"]);
+    }
 }

@@ -11,22 +11,22 @@ use serde_json::{Value, json};
 use crate::support::until;
 
 #[derive(Default)]
-pub(super) struct State {
+pub(crate) struct State {
     /// The texts of each request.
-    pub(super) requests: Vec<Vec<String>>,
-    pub(super) authorization: String,
+    pub(crate) requests: Vec<Vec<String>>,
+    pub(crate) authorization: String,
     /// The status, the headers and the body of the next answers.
-    pub(super) answers: VecDeque<(u16, &'static str, &'static str)>,
-    pub(super) is_stalled: bool,
+    pub(crate) answers: VecDeque<(u16, &'static str, &'static str)>,
+    pub(crate) is_stalled: bool,
 }
 
-pub(super) struct Endpoint {
+pub(crate) struct Endpoint {
     port: u16,
     state: Arc<Mutex<State>>,
 }
 
 impl Endpoint {
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let endpoint = Self { port: listener.local_addr().unwrap().port(), state: Arc::default() };
         let state = Arc::clone(&endpoint.state);
@@ -40,16 +40,16 @@ impl Endpoint {
     }
 
     /// The declaration of the embedder `pets`.
-    pub(super) fn declaration(&self, options: &str) -> String {
+    pub(crate) fn declaration(&self, options: &str) -> String {
         format!("pets=openai:http://127.0.0.1:{}/v1?{options}", self.port)
     }
 
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap()
     }
 
     /// All texts since the last call, sorted.
-    pub(super) fn take_texts(&self) -> Vec<String> {
+    pub(crate) fn take_texts(&self) -> Vec<String> {
         let mut texts = std::mem::take(&mut self.state().requests).concat();
         texts.sort();
         texts

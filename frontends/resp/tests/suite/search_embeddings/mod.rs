@@ -3,7 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "an operator's files")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
-mod endpoint;
+pub(crate) mod endpoint;
 
 use ferrokit_server::{Config, Server};
 use ferrokit_storage::{Host, IoBackend};
@@ -13,7 +13,8 @@ use crate::search::flat;
 use crate::support::{ChildServer, Client, Directory, TestServer, info_field, request, until};
 
 const OK: &str = "+OK\r\n";
-const VECTOR: &str = "VECTOR FLAT 10 TYPE FLOAT32 DIM 3 DISTANCE_METRIC COSINE EMBEDDER pets";
+pub(crate) const VECTOR: &str =
+    "VECTOR FLAT 10 TYPE FLOAT32 DIM 3 DISTANCE_METRIC COSINE EMBEDDER pets";
 
 fn start(endpoint: &Endpoint, options: &str) -> TestServer {
     let declaration = endpoint.declaration(&format!("model=counter&{options}"));
