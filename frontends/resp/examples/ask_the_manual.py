@@ -26,7 +26,7 @@ SCHEMA = """place TAG text TEXT
 QUESTIONS = {
     "How do I promote a replica after the primary has died?": "replication.md",
     "How can I bring my data over from a running Redis?": "migration.md",
-    "Can I get back the data as they were at some time yesterday?": "recovery.md",
+    "How do I undo a FLUSHALL that somebody sent an hour ago?": "recovery.md",
     "How are old samples averaged into coarser ones?": "timeseries.md",
 }
 
@@ -34,15 +34,18 @@ QUESTIONS = {
 def passages() -> Iterator[tuple[str, str]]:
     """The place and the text. A model reads only some hundred words, so long sections are cut between paragraphs."""
     for page in sorted(MANUAL.glob("*.md")):
-        for section in re.split(r"^#{1,3} ", page.read_text(encoding="utf-8"), flags=re.MULTILINE)[1:]:
+        first, *sections = re.split(r"^#{2,3} ", page.read_text(encoding="utf-8"), flags=re.MULTILINE)
+        title, _, introduction = first.removeprefix("# ").partition("\n")
+        for section in [f"Introduction\n{introduction}", *sections]:
             heading, _, body = section.partition("\n")
+            place = f"{page.name}: {heading}"
             passage = ""
             for paragraph in body.strip().split("\n\n"):
                 if passage and len(passage) + len(paragraph) > PASSAGE_CHARACTERS:
-                    yield f"{page.name}: {heading}", f"{heading}\n{passage}"
+                    yield place, f"{title}. {heading}.\n{passage}"
                     passage = ""
                 passage += paragraph + "\n"
-            yield f"{page.name}: {heading}", f"{heading}\n{passage}"
+            yield place, f"{title}. {heading}.\n{passage}"
 
 
 def pairs(reply: list[Any]) -> dict[str, Any]:
