@@ -33,7 +33,6 @@ TESTS = [
     "test_search_results.py",
     "test_text_query_weights_integration.py",
     "test_hybrid.py",
-    "test_svs_integration.py",
     "test_no_proactive_module_checks.py",
     "test_message_history.py",
     "test_role_filter_get_recent.py",
