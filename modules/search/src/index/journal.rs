@@ -44,12 +44,14 @@ impl Journal {
         (keys, complete_until): (&Keys, Version),
     ) -> Result<Self> {
         let path = directory.join(JOURNAL_FILE);
-        let file = File::create(&path).map_err(of_io)?;
+        let unfinished = path.with_extension("new");
+        let file = File::create(&unfinished).map_err(of_io)?;
         let mut journal = Self { file, path, checksum, complete_until, entries: 0 };
         let mut header = Encoder::default();
         push_version(&mut header, seen);
         journal.write(&header.0)?;
         journal.append(keys, complete_until)?;
+        fs::rename(unfinished, &journal.path).map_err(of_io)?;
         Ok(journal)
     }
 

@@ -26,7 +26,8 @@ pub(crate) fn copy_directory(from: &Path, to: &Path) {
     for file in files_in(from) {
         let copy = to.join(file.strip_prefix(from).unwrap());
         fs::create_dir_all(copy.parent().unwrap()).unwrap();
-        fs::copy(file, copy).unwrap();
+        // The job may have renamed it meanwhile.
+        assert!(fs::copy(&file, copy).is_ok() || !file.exists());
     }
 }
 

@@ -16,8 +16,10 @@ fn journal_bytes(case: &Case) -> u64 {
 
 /// Lets ticks pass until the journal has grown beyond a length.
 fn await_journal(case: &Case, bytes: u64) {
+    // More would make a save due, which begins a new journal.
+    let mut skips = 0..3;
     until("the journal has grown", || {
-        case.skip(1000);
+        case.skip(if skips.next().is_some() { 1000 } else { 0 });
         case.store().wake_jobs();
         journal_bytes(case) > bytes
     });

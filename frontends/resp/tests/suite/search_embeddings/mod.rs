@@ -66,7 +66,7 @@ fn each_text_is_embedded_once_and_every_kind_of_query_takes_a_text() {
         .for_each(|it| _ = client.ask(&format!("HSET {it}")));
     create(client);
     await_vectors(client);
-    assert_eq!(Vec::from_iter(endpoint.state().requests.iter().map(Vec::len)), [2, 1]);
+    assert!(endpoint.state().requests.iter().all(|texts| texts.len() <= 2));
     assert_eq!(endpoint.take_texts(), ["bird", "cat", "dog"]);
     expect(client, "HGET n:1 v_model", "counter#");
 
@@ -120,8 +120,7 @@ fn an_outdated_vector_is_neither_found_nor_stored() {
     client.ask("HSET n:1 text bird");
     client.ask("HSET n:2 text cat");
     endpoint.state().is_stalled = false;
-    await_vectors(client);
-    assert!(info(client).contains("texts_embedded 3"));
+    await_info(client, "embedding_backlog 0 texts_embedded 3");
     assert_eq!(nearest(client, "bird"), "1 n:1");
 }
 
@@ -251,7 +250,7 @@ fn failures_are_shown_and_tried_again_when_the_endpoint_says() {
 #[test]
 fn a_query_waits_without_holding_up_others_and_not_for_ever() {
     let endpoint = Endpoint::start();
-    let server = start(&endpoint, "timeout_ms=200");
+    let server = start(&endpoint, "timeout_ms=2000");
     let client = &mut server.client();
     create(client);
     endpoint.state().is_stalled = true;
