@@ -118,7 +118,7 @@ pub(super) async fn deliver_idle(
             next_claim_at = Some(old.delivery.delivered_at.saturating_add(idle_ms_min));
             break;
         }
-        // As in Redis, an entry that the stream no longer has stays pending.
+        // As in Redis, an entry that is deleted from the stream stays pending.
         found.extend(entries::find(stream, old.delivery.id).await?.map(|ranks| (old, ranks)));
         stream.pace(rank).await;
     }
