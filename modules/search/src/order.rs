@@ -56,10 +56,6 @@ impl SortKey {
         Self { value, is_descending: false }
     }
 
-    pub(crate) fn descending(value: Value) -> Self {
-        Self { value, is_descending: true }
-    }
-
     pub(crate) fn encode(&self, out: &mut Encoder) {
         out.flag(self.is_descending);
         self.value.encode(out);

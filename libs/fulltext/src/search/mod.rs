@@ -2,6 +2,7 @@
 
 mod collect;
 mod cursor;
+mod disjunction;
 mod expand;
 mod lists;
 mod matcher;
@@ -14,6 +15,7 @@ use std::collections::BTreeSet;
 use collect::{Best, Collector, Hits, Ids};
 pub use collect::{Hit, Top};
 use cursor::Cursor;
+use disjunction::Disjunction;
 use lists::Lists;
 use matcher::Matcher;
 use roaring::RoaringBitmap;
@@ -102,6 +104,7 @@ impl Snapshot {
         let lists = Lists::find(state, &plan.terms, options.max_expansions, &mut pacer).await?;
         let scoring = Scoring::new(state, options.scorer, &plan.terms, &lists, &mut pacer).await?;
         let positional = matcher::positional_terms(&plan, scoring.penalizes_distance());
+        let mut disjunction = Disjunction::of(root).filter(|_| filter.is_none());
         for (index, part) in state.parts.iter().enumerate() {
             if !may_match(root, &|term| !lists.of(term, index).is_empty()) {
                 continue;
@@ -111,8 +114,12 @@ impl Snapshot {
                 let lists = lists.of(term, index);
                 cursors.push(Cursor::open(lists, with_positions, &mut pacer).await?);
             }
-            let mut matcher = Matcher::new(&scoring, root, part, cursors);
-            walk(part, &mut matcher, filter, &mut collector, &mut pacer).await?;
+            if let Some(disjunction) = &mut disjunction {
+                disjunction.walk(part, &mut cursors, &scoring, &mut collector, &mut pacer).await;
+            } else {
+                let mut matcher = Matcher::new(&scoring, root, part, cursors);
+                walk(part, &mut matcher, filter, &mut collector, &mut pacer).await?;
+            }
             collector.end_part();
         }
         Ok(collector.finish())

@@ -4,9 +4,8 @@ use std::collections::HashMap;
 
 use ferrokit_module::Result;
 
-use super::ranking::Candidate;
-use crate::order::SortKey;
-use crate::pace::{Least, Pace};
+use super::ranking::{Candidate, places_of_best};
+use crate::pace::Pace;
 use crate::refusals;
 
 /// The value that Cormack, Clarke and Büttcher recommend.
@@ -91,12 +90,8 @@ impl Fusion {
             }
             pace.after(1).await?;
         }
-        let mut order = Least::new(all.len());
-        for (place, fused) in all.iter().enumerate() {
-            order.offer((SortKey::descending(fused.score.into()), place));
-            pace.after(1).await?;
-        }
-        Ok(order.take(pace).await?.iter().map(|(_, place)| all[*place]).collect())
+        let order = places_of_best(all.iter().map(|it| it.score), all.len(), pace).await?;
+        Ok(order.into_iter().map(|place| all[place]).collect())
     }
 
     fn of_text(self, index: usize, candidate: &Candidate) -> f64 {

@@ -1,11 +1,13 @@
 //! [`Ranking`]: the best matches of one of the two queries.
 
+use std::cmp::Reverse;
+
 use ferrokit_module::Result;
 use ferrokit_vectors::Metric;
 
 use crate::codec::{Decoder, Encoder};
-use crate::order::SortKey;
-use crate::pace::{Least, Pace};
+use crate::columns::code_of;
+use crate::pace::{Least, Pace, STEP};
 use crate::query::Matches;
 use crate::value::Value;
 
@@ -38,12 +40,8 @@ impl Ranking {
             Some(top) => top.hits.iter().map(|hit| (hit.id, hit.score)).collect(),
             None => matches.ids(pace).await?.iter().take(count).map(|id| (id, otherwise)).collect(),
         };
-        for (id, score) in scored {
-            let candidate = |key| Candidate { key, score, distance: Value::Null };
-            self.candidates.extend(matches.key_of(id).map(candidate));
-            pace.after(1).await?;
-        }
-        Ok(())
+        let candidate = |key, score| Candidate { key, score, distance: Value::Null };
+        self.add(&matches, &scored, candidate, pace).await
     }
 
     pub(super) async fn add_nearest(
@@ -53,26 +51,41 @@ impl Ranking {
         metric: Metric,
         pace: &mut Pace,
     ) -> Result<()> {
-        for &id in matches.nearest.iter().flatten().take(count) {
-            if let Some((key, distance)) = matches.key_of(id).zip(matches.nearest_distance(id)) {
-                let score = similarity(metric, distance);
-                self.candidates.push(Candidate { key, score, distance: distance.into() });
+        let ids = matches.nearest.iter().flatten().take(count);
+        let measured: Vec<_> =
+            ids.filter_map(|&id| Some((id, matches.nearest_distance(id)?))).collect();
+        let candidate = |key, distance| Candidate {
+            key,
+            score: similarity(metric, distance),
+            distance: distance.into(),
+        };
+        self.add(&matches, &measured, candidate, pace).await
+    }
+
+    /// Makes candidates of ids with their scores or distances, unless their documents have gone.
+    async fn add(
+        &mut self,
+        matches: &Matches,
+        found: &[(u32, f64)],
+        candidate: impl Fn(Vec<u8>, f64) -> Candidate,
+        pace: &mut Pace,
+    ) -> Result<()> {
+        self.candidates.reserve(found.len());
+        for step in found.chunks(STEP) {
+            let keys = matches.keys_of(step.iter().map(|(id, _)| *id));
+            for (key, (_, figure)) in keys.into_iter().zip(step) {
+                self.candidates.extend(key.map(|key| candidate(key, *figure)));
             }
-            pace.after(1).await?;
+            pace.after(step.len()).await?;
         }
         Ok(())
     }
 
     /// Keeps the best candidates of several views or shards. Equal ones keep their order.
     pub(super) async fn cut(&mut self, count: usize, pace: &mut Pace) -> Result<()> {
-        let mut best = Least::new(count);
-        for (place, candidate) in self.candidates.iter().enumerate() {
-            best.offer((SortKey::descending(candidate.score.into()), place));
-            pace.after(1).await?;
-        }
-        let best = best.take(pace).await?;
+        let best = places_of_best(self.candidates.iter().map(|it| it.score), count, pace).await?;
         let mut all = std::mem::take(&mut self.candidates);
-        self.candidates = best.iter().map(|(_, place)| std::mem::take(&mut all[*place])).collect();
+        self.candidates = best.into_iter().map(|place| std::mem::take(&mut all[place])).collect();
         Ok(())
     }
 
@@ -100,6 +113,20 @@ impl Ranking {
         };
         Ok(Self { has_timed_out: input.flag()?, candidates: input.list(candidate)? })
     }
+}
+
+/// The places of the `count` highest scores, the highest first. Equal ones keep their order.
+pub(super) async fn places_of_best(
+    scores: impl Iterator<Item = f64>,
+    count: usize,
+    pace: &mut Pace,
+) -> Result<Vec<usize>> {
+    let mut best = Least::new(count);
+    for (place, score) in scores.enumerate() {
+        best.offer((Reverse(code_of(score)), place));
+        pace.after(1).await?;
+    }
+    Ok(best.take(pace).await?.into_iter().map(|(_, place)| place).collect())
 }
 
 /// It is 1 for the same vector, and falls towards 0. For inner products, that takes unit vectors.

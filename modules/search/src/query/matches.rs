@@ -220,6 +220,14 @@ impl Matches {
         self.index.read().key_of(id).map(<[u8]>::to_vec)
     }
 
+    /// Like [`key_of`](Self::key_of) for each id. All keys are found before any is copied, so that
+    /// their cache misses overlap.
+    pub(crate) fn keys_of(&self, ids: impl Iterator<Item = u32>) -> Vec<Option<Vec<u8>>> {
+        let contents = self.index.read();
+        let keys: Vec<_> = ids.map(|id| contents.key_of(id)).collect();
+        keys.iter().map(|key| key.map(<[u8]>::to_vec)).collect()
+    }
+
     /// Lets go of the index's past state, and returns about how many bytes remain. No further
     /// scores can be had.
     pub(crate) fn shrink(&mut self) -> usize {
