@@ -21,6 +21,15 @@ pub(crate) struct Limits {
     pub(crate) prefix_len_min: usize,
     pub(crate) cursor_idle_max: Duration,
     pub(crate) memory_max: usize,
+    pub(crate) profile_layout: ProfileLayout,
+}
+
+/// How FT.PROFILE arranges its reply.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ProfileLayout {
+    /// That of Redis Stack 7.4. Clients from before Redis 8 can read no other.
+    Redis7,
+    Redis8,
 }
 
 type Parameters<'p> = &'p dyn Fn(&str) -> Option<String>;
@@ -44,6 +53,10 @@ impl Limits {
             prefix_len_min: value(parameters, "search-min-prefix", 2),
             cursor_idle_max: millis("search-cursor-max-idle", 300_000),
             memory_max: value(parameters, "search-max-memory", 1 << 30),
+            profile_layout: match value(parameters, "search-profile-layout", 7) {
+                8 => ProfileLayout::Redis8,
+                _ => ProfileLayout::Redis7,
+            },
         }
     }
 

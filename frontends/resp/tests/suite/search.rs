@@ -494,8 +494,11 @@ fn a_search_sees_all_of_an_mset_or_del_or_nothing() {
 
 /// The profile of a query, without its times.
 pub(crate) fn profile_of(reply: &Value) -> String {
-    let shard = &reply.array()[1].array()[1].array()[0];
-    let text = flat(&shard.array()[9]).replace("Number of reading operations", "Counter");
+    without_times(&reply.array()[1].array()[4].array()[1])
+}
+
+fn without_times(conditions: &Value) -> String {
+    let text = flat(conditions);
     let mut words = text.split(' ');
     let mut kept = Vec::new();
     while let Some(word) = words.next() {
@@ -524,11 +527,11 @@ fn a_profile_has_the_matches_of_each_condition() {
     assert_eq!(
         profile_of(&reply),
         "Type INTERSECT Counter 1 Child iterators \
-         [[Type UNION Query type UNION Counter 3 Child iterators \
-         [[Type UNION Query type PREFIX - sho Counter 2 Child iterators \
-         [[Type TEXT Term shoe] [Type TEXT Term shovel]]] \
-         [Type TEXT Term boot Counter 1]]] \
-         [Type NOT Counter 1 Child iterator [Type TAG Field color Counter 2]]]"
+         [Type UNION Query type UNION Counter 3 Child iterators \
+         [Type UNION Query type PREFIX - sho Counter 2 Child iterators \
+         [Type TEXT Term shoe] [Type TEXT Term shovel]] \
+         [Type TEXT Term boot Counter 1]] \
+         [Type NOT Counter 1 Child iterator [Type TAG Field color Counter 2]]"
     );
     assert_eq!(
         profile_of(&client.ask("FT.PROFILE index AGGREGATE LIMITED QUERY sho*")),
@@ -536,6 +539,30 @@ fn a_profile_has_the_matches_of_each_condition() {
          The number of iterators in the union is 3"
     );
     expect(&mut client, "FT.PROFILE index AGGREGATE QUERY * WITHCURSOR", "FT.PROFILE does not");
+}
+
+#[test]
+fn a_parameter_chooses_the_layout_of_profiles() {
+    const PROFILE: &str = "FT.PROFILE index SEARCH QUERY sho* NOCONTENT";
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    let mut with_maps = server.client();
+    with_maps.ask("HELLO 3");
+    client.check(CREATE, OK);
+    client.ask("HSET item:1 name shoe");
+    expect(&mut client, PROFILE, "[1 item:1] [[Total profile time");
+    expect(&mut with_maps, PROFILE, "attributes [] format STRING results");
+
+    client.check("CONFIG SET search-profile-layout 8", OK);
+    expect(&mut client, PROFILE, "[1 item:1] [Shards [[Total profile time");
+    expect(&mut with_maps, PROFILE, "Results [attributes [] format STRING results");
+    let reply = client.ask(PROFILE);
+    let shard = &reply.array()[1].array()[1].array()[0];
+    assert_eq!(
+        without_times(&shard.array()[9]),
+        "Type UNION Query type PREFIX - sho Number of reading operations 1 \
+         Child iterators [[Type TEXT Term shoe]]"
+    );
 }
 
 #[test]

@@ -103,9 +103,9 @@ impl Answer {
     async fn write(&self, fused: &FusedRows, profiles: &[Profile], reply: &mut Reply) -> Outcome {
         let trees = [&self.prepared.text_tree, &self.prepared.vector_tree];
         let sections = QUERIES.into_iter().zip(profiles.iter().zip(trees));
-        let report = self.profiler.map(|it| Report::of_several(sections, it.detail));
-        if report.is_some() {
-            Report::write_head(reply);
+        let report = self.profiler.map(|it| Report::of_hybrid(sections, it.detail));
+        if let Some(report) = &report {
+            report.write_head(reply);
         }
         let mut pace = unhurried(&self.env);
         reply.map(4);

@@ -20,7 +20,7 @@ use crate::query::{self, Plan, Profile, Query};
 use crate::refusals::{self, refusal};
 use crate::schema::check_access;
 use crate::search::{self, Hits, Search};
-use crate::settings::Limits;
+use crate::settings::{Limits, ProfileLayout};
 use crate::syntax::Tree;
 use crate::words::Words;
 
@@ -57,7 +57,9 @@ pub(super) async fn profile(call: &mut Call<'_>) -> Outcome {
     if !words.take("QUERY") {
         return Err(refusal!("The QUERY keyword is expected"));
     }
-    let profiler = Some(Profiler { detail, began: call.db.store().env().clock.monotonic() });
+    let layout = limits_of(call)?.profile_layout;
+    let began = call.db.store().env().clock.monotonic();
+    let profiler = Some(Profiler { detail, layout, began });
     match &*command {
         "SEARCH" => run_search(call, words, profiler).await,
         "AGGREGATE" => run_aggregation(call, words, profiler).await,
@@ -69,6 +71,7 @@ pub(super) async fn profile(call: &mut Call<'_>) -> Outcome {
 #[derive(Clone, Copy)]
 pub(super) struct Profiler {
     pub(super) detail: Detail,
+    layout: ProfileLayout,
     began: Duration,
 }
 
@@ -103,7 +106,8 @@ async fn profile_of(
 }
 
 fn report_of(profiler: Option<Profiler>, profile: &[Profile], tree: &Tree) -> Option<Report> {
-    Some(Report::new(profile.first()?, tree, profiler?.detail))
+    let Profiler { detail, layout, .. } = profiler?;
+    Some(Report::new(profile.first()?, tree, detail, layout))
 }
 
 async fn run_search(call: &mut Call<'_>, words: Words<'_>, profiler: Option<Profiler>) -> Outcome {

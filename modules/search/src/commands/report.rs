@@ -1,4 +1,4 @@
-//! [`Report`]: what FT.PROFILE adds to a reply, in the layout of Redis 8.
+//! [`Report`]: what FT.PROFILE adds to a reply.
 
 use std::slice;
 use std::time::Duration;
@@ -8,12 +8,10 @@ use ferrokit_module::Reply;
 use super::shape::{Shape, has_maps};
 use crate::query::{Cost, Profile, bare, kind_of, operands_of};
 use crate::refusals::{TIMEOUT, shown};
+use crate::settings::ProfileLayout;
 use crate::syntax::{Node, Pattern, Term, Tree};
 
 type Pairs = Vec<(&'static str, Shape)>;
-
-/// A condition that runs alone reads each of its matches once.
-const MATCHES: &str = "Number of reading operations";
 
 /// How much FT.PROFILE says about a pattern.
 #[derive(Clone, Copy)]
@@ -24,49 +22,78 @@ pub(super) enum Detail {
     Limited,
 }
 
-pub(super) struct Report(Pairs);
+pub(super) struct Report {
+    pairs: Pairs,
+    layout: ProfileLayout,
+}
 
 impl Report {
-    pub(super) fn new(profile: &Profile, tree: &Tree, detail: Detail) -> Self {
-        let mut walk = Walk { costs: profile.costs.iter(), detail, has_timed_out: false };
+    pub(super) fn new(
+        profile: &Profile,
+        tree: &Tree,
+        detail: Detail,
+        layout: ProfileLayout,
+    ) -> Self {
+        let mut walk = Walk { costs: profile.costs.iter(), detail, layout, has_timed_out: false };
         let root = walk.root(tree);
+        let root = match layout {
+            ProfileLayout::Redis7 => Shape::Siblings(root.into_iter().collect()),
+            ProfileLayout::Redis8 => root.unwrap_or(Shape::Map(Vec::new())),
+        };
         let warning = if walk.has_timed_out { TIMEOUT.to_string() } else { "None".to_owned() };
-        Self(vec![
+        let pairs = vec![
             ("Total profile time", millis(profile.total)),
             ("Parsing time", millis(profile.parsing)),
             ("Pipeline creation time", millis(profile.planning)),
             ("Warning", warning.as_str().into()),
-            ("Iterators profile", root.unwrap_or(Shape::Map(Vec::new()))),
-        ])
+            ("Iterators profile", root),
+        ];
+        Self { pairs, layout }
     }
 
-    /// The report of a command that has several queries, each with a name.
-    pub(super) fn of_several<'q>(
+    /// The report of FT.HYBRID, whose queries each have a name. Only Redis 8 has a layout for it.
+    pub(super) fn of_hybrid<'q>(
         queries: impl Iterator<Item = (&'static str, (&'q Profile, &'q Tree))>,
         detail: Detail,
     ) -> Self {
-        let section =
-            |(name, (profile, tree))| (name, Shape::Map(Self::new(profile, tree, detail).0));
-        Self(queries.map(section).collect())
+        let layout = ProfileLayout::Redis8;
+        let section = |(name, (profile, tree))| {
+            (name, Shape::Map(Self::new(profile, tree, detail, layout).pairs))
+        };
+        Self { pairs: queries.map(section).collect(), layout }
+    }
+
+    /// Whether RESP3 has the report as a further entry in the map of the query's reply.
+    pub(super) fn is_entry(&self) -> bool {
+        self.layout == ProfileLayout::Redis7
     }
 
     /// Writes what comes before the reply of the query.
-    pub(super) fn write_head(reply: &mut Reply) {
-        if has_maps(reply) {
+    pub(super) fn write_head(&self, reply: &mut Reply) {
+        if !has_maps(reply) {
+            reply.array(2);
+        } else if !self.is_entry() {
             reply.map(2);
             reply.status("Results");
-        } else {
-            reply.array(2);
         }
     }
 
     /// Writes what comes after the reply of the query. All shards appear as one.
     pub(super) fn write(self, reply: &mut Reply) {
         if has_maps(reply) {
-            reply.status("Profile");
+            reply.status(if self.is_entry() { "profile" } else { "Profile" });
         }
-        let shards = Shape::List(vec![Shape::Map(self.0)]);
-        Shape::Map(vec![("Shards", shards), ("Coordinator", Shape::Map(Vec::new()))]).write(reply);
+        let shape = match self.layout {
+            ProfileLayout::Redis7 if has_maps(reply) => Shape::Map(self.pairs),
+            ProfileLayout::Redis7 => {
+                Shape::List(self.pairs.into_iter().map(|pair| Shape::Map(vec![pair])).collect())
+            }
+            ProfileLayout::Redis8 => {
+                let shards = Shape::List(vec![Shape::Map(self.pairs)]);
+                Shape::Map(vec![("Shards", shards), ("Coordinator", Shape::Map(Vec::new()))])
+            }
+        };
+        shape.write(reply);
     }
 }
 
@@ -78,6 +105,7 @@ pub(super) fn millis(time: Duration) -> Shape {
 struct Walk<'p> {
     costs: slice::Iter<'p, Cost>,
     detail: Detail,
+    layout: ProfileLayout,
     has_timed_out: bool,
 }
 
@@ -95,7 +123,7 @@ impl<'p> Walk<'p> {
             ("Type", "VECTOR".into()),
             ("Time", millis(cost.time)),
             // Each shard has found its own nearest.
-            (MATCHES, cost.matches.min(nearest.count as u64).into()),
+            self.matches(cost.matches.min(nearest.count as u64)),
         ];
         pairs.extend(self.condition(&tree.filter).map(|filter| ("Child iterator", filter)));
         Some(Shape::Map(pairs))
@@ -106,12 +134,12 @@ impl<'p> Walk<'p> {
         let node = bare(node);
         let mut pairs = heading_of(node);
         pairs.push(("Time", millis(cost.time)));
-        pairs.push((MATCHES, cost.matches.into()));
+        pairs.push(self.matches(cost.matches));
         let mut operands: Vec<_> =
             operands_of(node).iter().filter_map(|operand| self.condition(operand)).collect();
         match node {
             Node::And(_) | Node::Or(_) => {
-                pairs.push(("Child iterators", Shape::List(operands)));
+                pairs.push(("Child iterators", self.children(operands)));
             }
             Node::Term(Term::Pattern(_) | Term::Fuzzy(..)) => {
                 pairs.push(("Child iterators", self.expansions(cost)));
@@ -121,10 +149,25 @@ impl<'p> Walk<'p> {
         Some(Shape::Map(pairs))
     }
 
+    fn matches(&self, count: u64) -> (&'static str, Shape) {
+        match self.layout {
+            ProfileLayout::Redis7 => ("Counter", count.into()),
+            // A condition that runs alone reads each of its matches once.
+            ProfileLayout::Redis8 => ("Number of reading operations", count.into()),
+        }
+    }
+
+    fn children(&self, children: Vec<Shape>) -> Shape {
+        match self.layout {
+            ProfileLayout::Redis7 => Shape::Siblings(children),
+            ProfileLayout::Redis8 => Shape::List(children),
+        }
+    }
+
     fn expansions(&self, Cost { expansions, .. }: &Cost) -> Shape {
         let term = |word: &str| Shape::Map(vec![("Type", "TEXT".into()), ("Term", word.into())]);
         match self.detail {
-            Detail::Full => Shape::List(expansions.iter().map(|word| term(word)).collect()),
+            Detail::Full => self.children(expansions.iter().map(|word| term(word)).collect()),
             Detail::Limited => {
                 let count = expansions.len();
                 format!("The number of iterators in the union is {count}").as_str().into()

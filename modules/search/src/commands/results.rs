@@ -11,12 +11,18 @@ use crate::search::{Content, Hit, Hits, Search};
 use crate::value::{Row, Value};
 
 /// `per_result` is the number of elements that a result has in RESP2.
-fn write_head(total: u64, results: usize, per_result: usize, has_report: bool, reply: &mut Reply) {
-    if has_report {
-        Report::write_head(reply);
+fn write_head(
+    total: u64,
+    results: usize,
+    per_result: usize,
+    report: Option<&Report>,
+    reply: &mut Reply,
+) {
+    if let Some(report) = report {
+        report.write_head(reply);
     }
     if has_maps(reply) {
-        reply.map(5);
+        reply.map(5 + usize::from(report.is_some_and(Report::is_entry)));
         reply.status("attributes");
         reply.array(0);
         reply.status("format");
@@ -99,7 +105,7 @@ pub(super) async fn write_hits(
     let has_content = search.content != Content::Nothing;
     let options = [search.with_scores, search.with_payloads, search.with_sort_keys, has_content];
     let parts = 1 + options.iter().filter(|is_set| **is_set).count();
-    write_head(hits.total, hits.hits.len(), parts, report.is_some(), reply);
+    write_head(hits.total, hits.hits.len(), parts, report.as_ref(), reply);
     for hit in &hits.hits {
         write_result(parts, reply, |reply, name| write_hit(search, hit, reply, name));
         pace.after(1).await?;
@@ -138,7 +144,7 @@ pub(super) async fn write_batch(
     pace: &mut Pace,
 ) -> Outcome {
     cursor_id.iter().for_each(|_| reply.array(2));
-    write_head(batch.total, batch.rows.len(), 1, report.is_some(), reply);
+    write_head(batch.total, batch.rows.len(), 1, report.as_ref(), reply);
     for row in &batch.rows {
         write_result(1, reply, |reply, name| {
             name(reply, "extra_attributes");

@@ -14,11 +14,18 @@ pub(super) enum Shape {
     Text(Vec<u8>),
     List(Vec<Shape>),
     Map(Vec<(&'static str, Shape)>),
+    /// A list as the value of a map. RESP2 has its items directly in the array of the map.
+    Siblings(Vec<Shape>),
 }
 
 impl Shape {
     pub(super) fn texts(texts: impl IntoIterator<Item: AsRef<[u8]>>) -> Self {
         Self::List(texts.into_iter().map(|text| Self::Text(text.as_ref().to_vec())).collect())
+    }
+
+    /// The number of elements that it is in RESP2.
+    fn width(&self) -> usize {
+        if let Self::Siblings(items) = self { items.len() } else { 1 }
     }
 
     pub(super) fn write(&self, reply: &mut Reply) {
@@ -30,8 +37,18 @@ impl Shape {
                 reply.array(items.len());
                 items.iter().for_each(|item| item.write(reply));
             }
+            Self::Siblings(items) => {
+                if has_maps(reply) {
+                    reply.array(items.len());
+                }
+                items.iter().for_each(|item| item.write(reply));
+            }
             Self::Map(pairs) => {
-                reply.map(pairs.len());
+                if has_maps(reply) {
+                    reply.map(pairs.len());
+                } else {
+                    reply.array(pairs.iter().map(|(_, value)| 1 + value.width()).sum());
+                }
                 for (name, value) in pairs {
                     reply.status(name);
                     value.write(reply);

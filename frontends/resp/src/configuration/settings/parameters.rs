@@ -407,6 +407,8 @@ settings! {
     "search-min-prefix" Change::Applied(Subsystem::Modules), search_min_prefix: Number = Number::new(2, 1, INT);
     /// Milliseconds after which an unused cursor of FT.AGGREGATE is removed.
     "search-cursor-max-idle" Change::Applied(Subsystem::Modules), search_cursor_max_idle: Number = Number::new(300_000, 1, EVER);
+    /// The version of Redis in whose layout FT.PROFILE answers. Clients from before Redis 8 need 7.
+    "search-profile-layout" Change::Applied(Subsystem::Modules), search_profile_layout: Number = Number::new(7, 7, 8);
     /// The memory of all search indexes. What does not fit lies in mapped files.
     "search-max-memory" Change::Applied(Subsystem::Modules), search_max_memory: Memory = Memory::new(1 << 30, 1 << 20, u64::MAX);
     /// The embedders that vector fields may name, each as `NAME=openai:URL?model=MODEL` or `NAME=local:DIRECTORY`.
