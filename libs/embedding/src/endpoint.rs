@@ -139,8 +139,11 @@ fn vectors_in(reply: &[u8], count: usize) -> Option<Vec<Vec<f32>>> {
 fn refusal(status: StatusCode, headers: &HeaderMap, body: &[u8], key: Option<&str>) -> Error {
     let reply: Value = serde_json::from_slice(body).unwrap_or_default();
     let error = &reply["error"];
+    let retry_after = retry_after(headers);
     let kind = match status.as_u16() {
         429 if error["code"] == "insufficient_quota" => ErrorKind::Lasting,
+        // llama.cpp answers a long text with 500, and a proxy tells of a crashed model with 502.
+        500 | 502 if retry_after.is_none() => ErrorKind::Unexplained,
         408 | 409 | 429 | 500.. => ErrorKind::Passing,
         400 | 413 | 422 => ErrorKind::Rejected,
         _ => ErrorKind::Lasting,
@@ -153,7 +156,7 @@ fn refusal(status: StatusCode, headers: &HeaderMap, body: &[u8], key: Option<&st
     let printable = said.chars().map(|it| if it.is_control() { ' ' } else { it });
     let quoted: String = printable.take(QUOTED_CHARS_MAX).collect();
     let mut error = Error::new(kind, format!("HTTP {}: {quoted}", status.as_u16()));
-    error.retry_after = retry_after(headers);
+    error.retry_after = retry_after;
     error
 }
 

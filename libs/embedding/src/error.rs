@@ -20,6 +20,9 @@ pub struct Error {
 pub enum ErrorKind {
     /// Fewer or other texts.
     Rejected,
+    /// Other texts, or another attempt. The model has failed, and does not say whether a text is
+    /// the cause.
+    Unexplained,
     /// Another attempt, soon.
     Passing,
     /// An operator, for example with a new key.

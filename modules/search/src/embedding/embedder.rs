@@ -12,14 +12,14 @@ use async_lock::{OnceCell, Semaphore};
 use ferrokit_embedding::{Error, ErrorKind, Limits, Model};
 use ferrokit_module::env::Env;
 
-/// The attempts for the text of a query. The job tries for ever.
+/// The attempts for the text of a query.
 const QUERY_ATTEMPTS: u32 = 3;
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
-/// A model that rejects this too has a fault of its own.
+/// A model that fails at this too has a fault of its own.
 const HARMLESS_TEXT: &str = "test";
 
-/// For each text its vector, or why the model has rejected it.
+/// For each text its vector, or why the model has made none.
 pub(crate) type Vectors = Vec<Result<Vec<f32>, Error>>;
 
 /// Gets its outcome from another thread. Dropping it does not end the call.
@@ -90,7 +90,8 @@ impl Embedder {
             failures += 1;
             let pause = backoff(&self.env, failures, error.retry_after);
             let has_time = self.env.clock.monotonic() + pause < deadline;
-            if error.kind != ErrorKind::Passing || failures == QUERY_ATTEMPTS || !has_time {
+            let may_pass = matches!(error.kind, ErrorKind::Passing | ErrorKind::Unexplained);
+            if !may_pass || failures == QUERY_ATTEMPTS || !has_time {
                 return Err(error);
             }
             self.env.timer.sleep(pause).await;
@@ -118,14 +119,15 @@ impl Embedder {
     }
 }
 
-/// An endpoint rejects a whole request for one text, or for its size. Halving it finds out which.
+/// An endpoint fails a whole request for one text, or for its size. Halving it finds out which.
 fn embed_each(model: &dyn Model, texts: &[&str]) -> Result<Vectors, Error> {
     let error = match model.embed(texts) {
-        Err(error) if error.kind == ErrorKind::Rejected => error,
+        Err(error) if matches!(error.kind, ErrorKind::Rejected | ErrorKind::Unexplained) => error,
         vectors => return Ok(vectors?.into_iter().map(Ok).collect()),
     };
+    model.embed(&[HARMLESS_TEXT])?;
     if texts.len() == 1 {
-        return model.embed(&[HARMLESS_TEXT]).map(|_| vec![Err(error)]);
+        return Ok(vec![Err(error)]);
     }
     let (first, second) = texts.split_at(texts.len() / 2);
     Ok([embed_each(model, first)?, embed_each(model, second)?].concat())

@@ -222,8 +222,8 @@ impl Contents {
             lookup_bytes: sum(|it| if it.vectors().is_some() { 0 } else { it.bytes() }),
             vector_bytes: sum(|it| if it.vectors().is_some() { it.bytes() } else { 0 }),
             vector_backlog: sum(|it| it.vectors().map_or(0, |index| index.backlog())),
-            embedding_backlog: sum(|it| it.backlog.due.len() as usize),
-            rejected_texts: sum(|it| it.backlog.rejected.len()),
+            embedding_backlog: sum(|it| it.backlog.waiting_len()),
+            rejected_texts: sum(|it| it.backlog.rejected_len()),
             ..Statistics::default()
         };
         if let Some(text) = self.text_snapshot().map(|text| text.statistics()) {

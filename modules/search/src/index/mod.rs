@@ -25,7 +25,7 @@ use ferrokit_module::follow::Follower;
 use ferrokit_module::{Db, Result};
 
 pub(crate) use self::attribute::Attribute;
-pub(crate) use self::backlog::unembedded_text;
+pub(crate) use self::backlog::{Retry, Setback, unembedded_text};
 pub(crate) use self::contents::{Contents, Space};
 pub(crate) use self::document::push_folded;
 pub(crate) use self::file::Saved;

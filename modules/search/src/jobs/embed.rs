@@ -1,11 +1,13 @@
 //! The job that embeds the texts of documents, and stores the vectors in them.
 //!
 //! Each embedded field has at most one batch at its model, so a slow model delays no other field.
+//! A text at which the model fails is *postponed*. It is tried again alone, while no other is due.
 
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::time::Duration;
 
-use ferrokit_embedding::Error;
+use ferrokit_embedding::{Error, ErrorKind};
 use ferrokit_json::{self as json, Path};
 use ferrokit_module::builtin::Condition;
 use ferrokit_module::store::Tally;
@@ -14,7 +16,7 @@ use ferrokit_module::{Db, Job, Refusal, Result};
 use super::{Alarm, RETRY};
 use crate::catalog::{Catalog, Entry, committed};
 use crate::embedding::{Running, Vectors, backoff};
-use crate::index::{Index, unembedded_text};
+use crate::index::{Index, Retry, Setback, unembedded_text};
 use crate::refusals::{self, shown};
 use crate::schema::{Embedded, Schema, Source, fingerprint_of};
 
@@ -22,6 +24,8 @@ use crate::schema::{Embedded, Schema, Source, fingerprint_of};
 const POLL_TIME: Duration = Duration::from_millis(5);
 /// How often it looks at a backlog that the other job may be filling.
 const FILLING_TIME: Duration = Duration::from_millis(100);
+/// A postponed text counts as rejected after so many attempts, which take about a minute.
+const TEXT_ATTEMPTS: u32 = 8;
 
 pub(crate) async fn embed_documents(mut job: Job<'_>) {
     let store = job.store;
@@ -60,15 +64,18 @@ struct State {
     /// In a row.
     failures: u32,
     retry_at: Duration,
-    /// A failure halves the next batch, since its size or one text may be the cause. A success
-    /// doubles it.
+    /// A failure halves the next batch, since its size may be the cause. A success doubles it.
     texts_max: Option<usize>,
+    /// Why the last text was postponed.
+    postponement: Option<String>,
 }
 
 struct Batch {
     /// Each key with the fingerprint of its text.
     documents: Vec<(Vec<u8>, u64)>,
     vectors: Running<Vectors>,
+    /// The earlier attempts for its texts.
+    failures: u32,
 }
 
 struct Failure {
@@ -119,24 +126,69 @@ impl Field<'_> {
             let Some(outcome) = batch.vectors.get() else { return Ok(Some(POLL_TIME)) };
             match self.usable(outcome) {
                 // If the device is full, the vectors wait in the batch.
-                Ok(vectors) => self.store_batch(&mut db, &batch.documents, vectors).await?,
+                Ok(vectors) => {
+                    self.store_batch(&mut db, batch, vectors, &mut state.postponement).await?;
+                }
                 Err(failure) => {
                     state.texts_max = Some(batch.documents.len().div_ceil(2));
                     state.batch = None;
                     return Err(failure);
                 }
             }
-            let texts_max = state.texts_max.and_then(|texts| texts.checked_mul(2));
-            *state = State { next_id: state.next_id, texts_max, ..State::default() };
-            self.index.set_embedding_error(self.embedded.field, None);
+            state.batch = None;
+            state.failures = 0;
+            state.texts_max = state.texts_max.and_then(|texts| texts.checked_mul(2));
+            self.show_postponement(state);
         }
         self.index.try_catch_up(&mut db, false, Duration::ZERO).await?;
         if self.index.next_unembedded(self.embedded.field, 0).is_none() {
-            self.index.set_embedding_error(self.embedded.field, None);
-            return Ok(self.index.may_change_unasked().then_some(FILLING_TIME));
+            self.show_postponement(state);
+            let mut alarm = Alarm(self.retry_postponed(&mut db, state).await?);
+            alarm.within_if(self.index.may_change_unasked().then_some(FILLING_TIME));
+            return Ok(alarm.0);
         }
         state.batch = self.begin_batch(&mut db, &mut state.next_id, state.texts_max).await?;
         Ok(Some(if state.batch.is_some() || state.next_id > 0 { POLL_TIME } else { FILLING_TIME }))
+    }
+
+    /// Replaces the error of the last failure. While the model works, only a postponed text is one.
+    fn show_postponement(&self, state: &mut State) {
+        let field = self.embedded.field;
+        state.postponement.take_if(|_| self.index.next_postponed(field).is_none());
+        self.index.set_embedding_error(field, state.postponement.clone());
+    }
+
+    /// Begins a batch of one postponed text, if its time has come. Returns when to look again.
+    async fn retry_postponed(
+        &self,
+        db: &mut Db<'_>,
+        state: &mut State,
+    ) -> Result<Option<Duration>> {
+        let Some((retry, key)) = self.index.next_postponed(self.embedded.field) else {
+            return Ok(None);
+        };
+        let now = self.job.store.env().clock.monotonic();
+        if now < retry.at {
+            return Ok(Some(retry.at - now));
+        }
+        let embedder = self.catalog.embedders.of(&self.embedded.embedding)?;
+        let Some(text) = self.text_of(db, &key).await?.filter(|text| !text.is_empty()) else {
+            return Ok(Some(FILLING_TIME));
+        };
+        state.batch = Some(Batch {
+            documents: vec![(key, fingerprint_of(&text))],
+            vectors: embedder.begin_batch(vec![embedder.cut(&text)]),
+            failures: retry.failures,
+        });
+        Ok(Some(POLL_TIME))
+    }
+
+    /// The text of a document that lacks its vector, if the job may write that.
+    async fn text_of(&self, db: &mut Db<'_>, key: &[u8]) -> Result<Option<String>> {
+        if !self.job.may_write(Some(key)) {
+            return Ok(None);
+        }
+        unembedded_text(db, (self.schema, self.embedded), key).await
     }
 
     /// The vectors of a batch, unless the call has failed or one of them has another length.
@@ -175,11 +227,7 @@ impl Field<'_> {
                 *next_id = 0;
                 break;
             };
-            let text = match self.job.may_write(Some(&key)) {
-                true => unembedded_text(db, (self.schema, self.embedded), &key).await?,
-                false => None,
-            };
-            match text {
+            match self.text_of(db, &key).await? {
                 None => {}
                 Some(text) if text.is_empty() => {
                     self.store(db, &key, fingerprint_of(""), None).await?
@@ -196,29 +244,41 @@ impl Field<'_> {
             }
             *next_id = id + 1;
         }
-        Ok((!texts.is_empty()).then(|| Batch { documents, vectors: embedder.begin_batch(texts) }))
+        if texts.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(Batch { documents, vectors: embedder.begin_batch(texts), failures: 0 }))
     }
 
+    /// Stores the vectors of a batch, and sets the texts aside that have none.
     async fn store_batch(
         &self,
         db: &mut Db<'_>,
-        documents: &[(Vec<u8>, u64)],
+        batch: &Batch,
         vectors: &Vectors,
+        postponement: &mut Option<String>,
     ) -> Result<()> {
-        let field = self.embedded.field;
-        for ((key, fingerprint), vector) in documents.iter().zip(vectors) {
-            let why = match vector {
+        let env = self.job.store.env();
+        let failures = batch.failures + 1;
+        let reason = |why: &dyn Display| format!("Could not embed the text: {why}");
+        for ((key, fingerprint), vector) in batch.documents.iter().zip(vectors) {
+            let setback = match vector {
                 Ok(vector) => match self.store(db, key, *fingerprint, Some(vector)).await {
-                    Err(Refusal::Text(why)) if self.job.may_write(None) => why.into_owned(),
-                    stored => {
-                        stored?;
-                        continue;
+                    Ok(()) => continue,
+                    Err(Refusal::Text(why)) if self.job.may_write(None) => {
+                        Setback::Rejected(reason(&why))
                     }
+                    Err(refusal) => return Err(refusal),
                 },
-                Err(error) => error.to_string(),
+                Err(error) if error.kind == ErrorKind::Unexplained && failures < TEXT_ATTEMPTS => {
+                    *postponement = Some(reason(error));
+                    let at = env.clock.monotonic() + backoff(env, failures, None);
+                    Setback::Postponed(Retry { at, failures })
+                }
+                Err(error) => Setback::Rejected(reason(error)),
             };
-            let why = format!("Could not embed the text: {why}");
-            self.index.reject(field, key, *fingerprint, why).await;
+            let field = (self.schema, self.embedded);
+            self.index.set_aside(db, field, (key, *fingerprint), setback).await?;
         }
         Ok(())
     }

@@ -187,14 +187,56 @@ fn a_rejected_text_holds_up_no_other() {
 }
 
 #[test]
-fn a_text_at_which_the_endpoint_fails_does_not_keep_others_from_their_vectors() {
+fn the_rejection_of_an_outdated_text_spares_the_new_one() {
+    let endpoint = Endpoint::start();
+    let server = start(&endpoint, "");
+    let client = &mut server.client();
+    create(client);
+    endpoint.state().is_stalled = true;
+    client.ask("HSET n:1 text poison");
+    until("the poison is on its way", || endpoint.state().requests.len() == 1);
+    client.ask("HSET n:1 text cat");
+    expect(client, "FT.SEARCH index cat", "n:1");
+    endpoint.state().is_stalled = false;
+    await_info(client, "embedding_backlog 0 texts_embedded 1 texts_rejected 0");
+}
+
+#[test]
+fn a_text_at_which_the_endpoint_fails_is_tried_alone_and_then_rejected() {
     let endpoint = Endpoint::start();
     let server = start(&endpoint, "");
     let client = &mut server.client();
     ["n:1 text whale", "n:2 text dog"].iter().for_each(|it| _ = client.ask(&format!("HSET {it}")));
     create(client);
-    await_info(client, "embedding_backlog 1 texts_embedded 1");
-    assert_eq!(nearest(client, "dog"), "1 n:2");
+    await_info(client, "HTTP 500: too large] embedding_backlog 1 texts_embedded 1");
+    endpoint.take_texts();
+    ["n:3 text cat", "n:4 text bird"].iter().for_each(|it| _ = client.ask(&format!("HSET {it}")));
+    await_info(client, "texts_embedded 3");
+    let mut writes = 0;
+    until("the whale is given up", || {
+        server.clock.skip(60_000);
+        // A write wakes the job, whose timer does not follow this clock.
+        writes += 1;
+        client.ask(&format!("HSET n:2 other {writes}"));
+        info(client).contains("status OK] embedding_backlog 0 texts_embedded 3 texts_rejected 1")
+    });
+    assert!(info(client).contains("HTTP 500: too large last indexing error key n:1"));
+    let is_whale = |text: &String| text == "whale";
+    assert!(endpoint.state().requests.iter().all(|it| it.len() == 1 || !it.iter().any(is_whale)));
+    // A failure of the whole call would have paused the job.
+    assert_eq!(info_field(client, "search_embedder_failures"), "0");
+}
+
+#[test]
+fn a_text_gets_its_vector_after_a_failure_that_it_has_not_caused() {
+    let endpoint = Endpoint::start();
+    let server = start(&endpoint, "");
+    let client = &mut server.client();
+    create(client);
+    endpoint.state().answers.push_back((500, "", "try again"));
+    client.ask("HSET n:1 text cat");
+    await_info(client, "status OK] embedding_backlog 0 texts_embedded 1 texts_rejected 0");
+    assert_eq!(endpoint.take_texts(), ["cat", "cat", "test"]);
 }
 
 #[test]
