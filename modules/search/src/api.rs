@@ -10,7 +10,7 @@ use crate::catalog::{Catalog, unembedded_texts};
 use crate::embedding::{QueryVectors, embed_texts};
 use crate::manage::{self, Anyone};
 use crate::syntax::Tree;
-use crate::{Aggregation, Definition, Field, Hits, Hybrid, Row, Search, Statistics, refusals};
+use crate::{Aggregation, Definition, Field, Hits, Hybrid, Row, Search, Statistics};
 
 /// FT.CREATE. The keys that exist are indexed in the background.
 ///
@@ -66,7 +66,7 @@ pub async fn add_synonyms(db: &mut Db<'_>, name: &str, group: &str, words: &[&st
 pub async fn search(db: &mut Db<'_>, name: &str, search: Search) -> Result<Hits> {
     let limits = Catalog::of(db.store())?.limits();
     let mut prepared = crate::search::Prepared::new(search, limits)?;
-    embed(db, name, &mut prepared.tree).await?;
+    embed(db, name, &mut [&mut prepared.tree]).await?;
     prepared.run(db, &Anyone, name).await
 }
 
@@ -78,7 +78,7 @@ pub async fn aggregate(db: &mut Db<'_>, name: &str, aggregation: Aggregation) ->
     let store = db.store();
     let limits = Catalog::of(store)?.limits();
     let mut prepared = crate::aggregate::Prepared::new(aggregation, limits, store.env())?;
-    embed(db, name, &mut prepared.tree).await?;
+    embed(db, name, &mut [&mut prepared.tree]).await?;
     let (mut rows, mut pace) = prepared.start(db, &Anyone, name).await?;
     Ok(rows.read(db, usize::MAX, &mut pace).await?.rows)
 }
@@ -91,20 +91,18 @@ pub async fn hybrid(db: &mut Db<'_>, name: &str, hybrid: Hybrid) -> Result<Vec<R
     let store = db.store();
     let limits = Catalog::of(store)?.limits();
     let mut prepared = crate::hybrid::Prepared::new(hybrid, limits, store.env())?;
-    embed(db, name, &mut prepared.vector_tree).await?;
+    embed(db, name, &mut prepared.trees()).await?;
     Ok(prepared.run(db, &Anyone, name).await?.rows)
 }
 
-/// Puts vectors in the place of a query's texts.
-async fn embed(db: &mut Db<'_>, name: &str, tree: &mut Tree) -> Result<()> {
+/// Puts vectors in the place of a query's texts. Unlike a handler, a function can await them.
+async fn embed(db: &mut Db<'_>, name: &str, trees: &mut [&mut Tree]) -> Result<()> {
+    let may_wait = !db.is_in_transaction();
     let mut known = QueryVectors::default();
     loop {
-        let questions = unembedded_texts(db, &Anyone, name, tree, &known).await?;
+        let questions = unembedded_texts(db, &Anyone, name, trees, &known, may_wait).await?;
         if questions.is_empty() {
             return Ok(());
-        }
-        if db.is_in_transaction() {
-            return Err(refusals::TEXT_IN_TRANSACTION);
         }
         known = Box::pin(embed_texts(questions, known)).await?;
     }

@@ -12,7 +12,7 @@ use ferrokit_module::{Access, Db, Frontend, Result};
 use super::{Catalog, DATABASE, Record, committed, record};
 use crate::embedding::{QueryVectors, Question, replace_texts};
 use crate::index::{Index, Start};
-use crate::refusals::NOT_FOLLOWED;
+use crate::refusals::{NOT_FOLLOWED, TEXT_IN_TRANSACTION};
 use crate::schema::check_access;
 use crate::syntax::Tree;
 
@@ -36,19 +36,27 @@ impl View {
     }
 }
 
-/// Puts the known vectors in the place of a query's texts, and returns the texts that remain.
+/// Puts the known vectors in the place of the texts of a request's queries. Returns the texts that
+/// remain, or refuses them unless the caller may wait for [`embed_texts`].
+///
+/// [`embed_texts`]: crate::embedding::embed_texts
 pub(crate) async fn unembedded_texts(
     db: &mut Db<'_>,
     frontend: &(impl Frontend + ?Sized),
     name: &str,
-    tree: &mut Tree,
+    trees: &mut [&mut Tree],
     known: &QueryVectors,
+    may_wait: bool,
 ) -> Result<Vec<Question>> {
-    if tree.vector_clauses().iter().all(|clause| clause.text().is_none()) {
+    let mut clauses: Vec<_> = trees.iter_mut().flat_map(|tree| tree.vector_clauses()).collect();
+    clauses.retain(|clause| clause.text().is_some());
+    if clauses.is_empty() {
         return Ok(Vec::new());
     }
     let record = Box::pin(Opened::find(db, frontend, name)).await?.record;
-    replace_texts(tree, &record.schema, &Catalog::of(db.store())?.embedders, known)
+    let embedders = &Catalog::of(db.store())?.embedders;
+    let questions = replace_texts(clauses, &record.schema, embedders, known)?;
+    if may_wait || questions.is_empty() { Ok(questions) } else { Err(TEXT_IN_TRANSACTION) }
 }
 
 impl Opened {

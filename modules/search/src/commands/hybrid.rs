@@ -43,7 +43,7 @@ pub(super) async fn run(
         return Err(refusal!("FT.PROFILE does not support cursor"));
     }
     let mut prepared = Prepared::new(hybrid, limits, &env)?;
-    if !texts::embed(call, &mut prepared.vector_tree).await? {
+    if !texts::embed(call, &mut prepared.trees()).await? {
         return Ok(());
     }
     let cursors = cursors_of(call)?;

@@ -115,7 +115,7 @@ async fn run_search(call: &mut Call<'_>, words: Words<'_>, profiler: Option<Prof
     let env = call.db.store().env();
     let limits = limits_of(call)?;
     let mut prepared = search::Prepared::new(Search::parse(words, &limits)?, limits)?;
-    if !texts::embed(call, &mut prepared.tree).await? {
+    if !texts::embed(call, &mut [&mut prepared.tree]).await? {
         return Ok(());
     }
     let mut pace = unhurried(env);
@@ -192,7 +192,7 @@ async fn run_aggregation(
     if profiler.is_some() && options.is_some() {
         return Err(refusal!("FT.PROFILE does not support cursor"));
     }
-    if !texts::embed(call, &mut prepared.tree).await? {
+    if !texts::embed(call, &mut [&mut prepared.tree]).await? {
         return Ok(());
     }
     let mut delivery = Delivery::new(call, options)?;

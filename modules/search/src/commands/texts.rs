@@ -7,7 +7,6 @@ use ferrokit_module::{Call, Reach, Result};
 use super::definitions::{name_at, words_from};
 use crate::catalog::unembedded_texts;
 use crate::embedding::{QueryVectors, embed_texts};
-use crate::refusals;
 use crate::syntax::Tree;
 
 /// It stands before the vectors, at the end of a shard's request.
@@ -30,12 +29,14 @@ fn sent_vectors<'c>(call: &Call<'c>) -> Option<&'c [u8]> {
 
 /// Puts vectors in the place of a query's texts. If it returns `false`, the handler must return at
 /// once, and runs again when they are known.
-pub(super) async fn embed(call: &mut Call<'_>, tree: &mut Tree) -> Result<bool> {
+pub(super) async fn embed(call: &mut Call<'_>, trees: &mut [&mut Tree]) -> Result<bool> {
     let sent = sent_vectors(call).map(QueryVectors::decode);
     let known = call.take_resumed::<Result<QueryVectors>>().or(sent);
     let known = known.transpose()?.unwrap_or_default();
     let name = name_at(call, 1)?;
-    let questions = match unembedded_texts(&mut call.db, call.frontend, name, tree, &known).await {
+    let unembedded =
+        unembedded_texts(&mut call.db, call.frontend, name, trees, &known, call.may_wait);
+    let questions = match unembedded.await {
         // The shards may have the index or the embedder that this server lacks.
         Err(_) if call.reach == Reach::Scattered => return Ok(true),
         questions => questions?,
@@ -45,9 +46,6 @@ pub(super) async fn embed(call: &mut Call<'_>, tree: &mut Tree) -> Result<bool> 
             call.further_arguments = vec![VECTORS.to_vec(), known.encode()];
         }
         return Ok(true);
-    }
-    if !call.may_wait {
-        return Err(refusals::TEXT_IN_TRANSACTION);
     }
     call.wait_for(embed_texts(questions, known));
     Ok(false)

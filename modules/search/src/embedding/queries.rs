@@ -66,13 +66,13 @@ impl VectorClause {
 
 /// Puts the known vectors in the place of their texts, and returns the texts that remain.
 pub(crate) fn replace_texts(
-    tree: &mut Tree,
+    clauses: Vec<&mut VectorClause>,
     schema: &Schema,
     embedders: &Embedders,
     known: &QueryVectors,
 ) -> Result<Vec<Question>> {
     let mut questions = Vec::new();
-    for clause in tree.vector_clauses() {
+    for clause in clauses {
         let Some((number, _)) = schema.field(&clause.field) else { continue };
         let Some((embedded, text)) = schema.embedded(number).zip(clause.text()) else { continue };
         if text.trim().is_empty() {

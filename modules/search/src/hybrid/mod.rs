@@ -75,6 +75,11 @@ impl Prepared {
         Ok(Self { hybrid, text_tree, vector_query, vector_tree, steps, layout, limits, env })
     }
 
+    /// Those of both queries, since either may have texts in place of vectors.
+    pub(crate) fn trees(&mut self) -> [&mut Tree; 2] {
+        [&mut self.text_tree, &mut self.vector_tree]
+    }
+
     /// Runs the query on a server that has all data.
     pub(crate) async fn run(
         &self,

@@ -9,7 +9,7 @@ use ferrokit_server::{Config, Server};
 use ferrokit_storage::{Host, IoBackend};
 
 use self::endpoint::Endpoint;
-use crate::search::flat;
+use crate::search::{flat, fused};
 use crate::support::{ChildServer, Client, Directory, TestServer, info_field, request, until};
 
 const OK: &str = "+OK\r\n";
@@ -77,6 +77,10 @@ fn each_text_is_embedded_once_and_every_kind_of_query_takes_a_text() {
     let words = ["FT.AGGREGATE", "index", range, "LOAD", "1", "text", "DIALECT", "2"];
     client.send(&request(&[&words[..], &["PARAMS", "2", "q", "cat"]].concat()));
     assert_eq!(flat(&client.read_value()), "1 [text cat]");
+    let words = ["FT.HYBRID", "index", "SEARCH", range, "VSIM", "@v", "dog", "KNN", "2", "K", "1"];
+    client
+        .send(&request(&[&words[..], &["LOAD", "1", "@text", "PARAMS", "2", "q", "cat"]].concat()));
+    assert_eq!(fused(&client.read_value()), "2 [text cat] [text dog]");
     endpoint.take_texts();
 
     for words in ["HSET n:1 other 1 text cat", "RENAME n:2 n:5", "HSET n:3 text dogdogcat"] {
