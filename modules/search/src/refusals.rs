@@ -143,6 +143,10 @@ ferrokit_module::refusals! {
     Unsupported {
         OTHER_DATABASE = "Cannot create index on db != 0";
         NOT_FOLLOWED = "ERR an engine with a data_limit cannot have indexes: use maxmemory";
+        NO_GEOSHAPE =
+            "ERR GEOSHAPE is not supported; for points, use a GEO field and query it by a radius";
+        NO_VAMANA =
+            "ERR SVS-VAMANA is not supported; use HNSW, with COMPRESSION SQ8 if memory is scarce";
         unsupported(what) = "ERR {what} is not supported";
     }
 }

@@ -252,7 +252,11 @@ fn options_are_honoured_and_faults_are_named() {
         ("FT.SEARCH index * SURPRISE", "Unknown argument `SURPRISE`"),
         ("FT.CREATE index SCHEMA a TAG", "Index already exists"),
         ("FT.CREATE new SCHEMA a TAG a TEXT", "Duplicate field in schema"),
-        ("FT.CREATE new SCHEMA a GEOSHAPE", "ERR GEOSHAPE is not supported"),
+        ("FT.CREATE new SCHEMA a GEOSHAPE", "ERR GEOSHAPE is not supported; for points, use a GEO"),
+        (
+            "FT.ALTER index SCHEMA ADD a VECTOR svs-vamana 0",
+            "ERR SVS-VAMANA is not supported; use HNSW",
+        ),
         ("FT.CREATE new SCHEMA a VECTOR FLAT 2 DIM 4", "Missing mandatory parameter"),
         ("FT.CREATE json INDEXALL ENABLE SCHEMA a TAG", "Index already exists"),
         ("INFO search", "# search\r\nsearch_number_of_indexes:2"),

@@ -3,7 +3,7 @@
 use ferrokit_module::Result;
 
 use super::{Definition, Field, FieldKind, Source, VectorOptions};
-use crate::refusals::{refusal, shown, unsupported};
+use crate::refusals::{NO_GEOSHAPE, refusal, shown};
 use crate::words::Words;
 
 const OMISSIONS: [&str; 4] = ["NOOFFSETS", "NOHL", "NOFIELDS", "NOFREQS"];
@@ -99,7 +99,7 @@ fn parse_field(words: &mut Words<'_>) -> Result<Field> {
         Some("NUMERIC") => FieldKind::Numeric,
         Some("GEO") => FieldKind::Geo,
         Some("VECTOR") => FieldKind::Vector(VectorOptions::parse(words)?),
-        Some("GEOSHAPE") => return Err(unsupported("GEOSHAPE")),
+        Some("GEOSHAPE") => return Err(NO_GEOSHAPE),
         Some(_) => return Err(refusal!("Invalid field type for field `{}`", shown(name))),
         None => return Err(refusal!("Field `{}` does not have a type", shown(name))),
     };

@@ -4,7 +4,7 @@ use ferrokit_module::Result;
 use ferrokit_vectors::{Algorithm, Codec, Element, Metric, Quantization, Shape};
 
 use super::Embedding;
-use crate::refusals::{self, refusal, unsupported};
+use crate::refusals::{self, refusal};
 use crate::words::Words;
 
 const ELEMENTS: [(&str, Element); 6] = [
@@ -100,7 +100,7 @@ impl VectorOptions {
         let is_graph = match words.keyword().as_deref() {
             Some("FLAT") => false,
             Some("HNSW") => true,
-            Some("SVS-VAMANA") => return Err(unsupported("SVS-VAMANA")),
+            Some("SVS-VAMANA") => return Err(refusals::NO_VAMANA),
             _ => return Err(refusal!("Bad arguments for vector similarity algorithm")),
         };
         let mut words = words.counted()?;
