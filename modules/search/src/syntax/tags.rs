@@ -10,41 +10,57 @@ const TAGS_MAX: usize = 1 << 16;
 
 /// Reads the tags and the closing brace.
 pub(super) fn list(input: &mut Scanner<'_>) -> Result<Vec<Tag>> {
-    let mut tags = vec![tag(input)?];
+    let mut tags = Vec::new();
+    add_tag(input, &mut tags)?;
     while input.take("|") {
-        if tags.len() == TAGS_MAX {
+        if tags.len() >= TAGS_MAX {
             return Err(refusals::long_list(TAGS_MAX));
         }
-        tags.push(tag(input)?);
+        add_tag(input, &mut tags)?;
     }
     input.expect("}")?;
     Ok(tags)
 }
 
-fn tag(input: &mut Scanner<'_>) -> Result<Tag> {
+fn add_tag(input: &mut Scanner<'_>, tags: &mut Vec<Tag>) -> Result<()> {
     input.skip_spaces();
     if let Some(pattern) = input.wildcard()? {
-        return Ok(Tag::Pattern(Pattern::Wildcard(pattern)));
+        tags.push(Tag::Pattern(Pattern::Wildcard(pattern)));
+        return Ok(());
     }
     let is_open_before = input.take_adjacent("*");
-    let text = match input.peek() {
-        Some(b'"' | b'\'') => unescape(input.quoted()?),
+    let (text, literal) = match input.peek() {
+        Some(b'"' | b'\'') => (unescape(input.quoted()?), None),
         _ => match input.parameter()? {
-            Some(value) => of_parameter(value, input),
-            None => unquoted(input)?,
+            Some(value) => readings_of(value, input),
+            None => (unquoted(input)?, None),
         },
     };
     let is_open_behind = input.take_adjacent("*");
-    Ok(match (is_open_before, is_open_behind) {
+    let tag = |text| match (is_open_before, is_open_behind) {
         (false, false) => Tag::Exact(text),
         (false, true) => Tag::Pattern(Pattern::Prefix(lossy(text))),
         (true, false) => Tag::Pattern(Pattern::Suffix(lossy(text))),
         (true, true) => Tag::Pattern(Pattern::Infix(lossy(text))),
-    })
+    };
+    tags.push(tag(text));
+    tags.extend(literal.map(tag));
+    Ok(())
 }
 
-/// A value needs no escapes, but may have them. A backslash before a letter or a digit stays.
-fn of_parameter(value: &[u8], input: &Scanner<'_>) -> Vec<u8> {
+/// A parameter needs no escapes, but may have them. So one with backslashes stands for two tags.
+fn readings_of(value: &[u8], input: &Scanner<'_>) -> (Vec<u8>, Option<Vec<u8>>) {
+    let text = without_escapes(value, input);
+    if text.is_empty() {
+        // Spaces alone do not ask for the empty tag.
+        return (value.to_vec(), None);
+    }
+    let has_escapes = value.contains(&b'\\') && text != value;
+    (text, has_escapes.then(|| value.to_vec()))
+}
+
+/// A backslash before a letter or a digit stays.
+fn without_escapes(value: &[u8], input: &Scanner<'_>) -> Vec<u8> {
     let mut bytes = value.trim_ascii_start().iter().copied().peekable();
     let mut text = Vec::with_capacity(value.len());
     while let Some(byte) = bytes.next() {

@@ -150,6 +150,14 @@ fn a_value_means_the_same_inline_and_as_a_parameter() {
     // A value has no operators, and its punctuation needs no escapes.
     assert_eq!(case.keys(Search::new(Query::new("$p").parameter("p", "x-ray"))), "b");
     assert_eq!(case.keys(Search::new(Query::new("$p").parameter("p", "red | ray"))), "");
+    case.set("c", &[("tag", r"\\host\.cache")]);
+    for (query, value, keys) in [
+        ("@tag:{$p}", r"\\host\.cache", "c"),
+        ("@tag:{$p*}", r"\\host", "c"),
+        ("@tag:{$p}", " ", ""),
+    ] {
+        assert_eq!(case.keys(Search::new(Query::new(query).parameter("p", value))), keys);
+    }
     for (expression, value, result) in [
         ("to_str(@sugar) < $p", "10", "1"),
         ("case($p, 1, 2)", "0", "2"),
