@@ -106,7 +106,7 @@ pub mod host {
 /// A long loop awaits [`pause`](pace::pause) in each step. That returns at once until the thread
 /// has worked for a whole turn.
 pub mod pace {
-    pub use ferrokit_redis::pace::{give_way, note_bytes, note_work, pause};
+    pub use ferrokit_redis::pace::{before, give_way, note_bytes, note_work, pause};
 }
 
 /// Numbers and patterns in the notation of Redis. A *score* is a floating-point number.

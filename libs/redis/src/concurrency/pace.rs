@@ -65,8 +65,8 @@ fn is_turn_over(clock: &dyn Clock) -> bool {
     is_over
 }
 
-/// Awaits `work`, unless the deadline passes first.
-pub(crate) async fn before<T>(
+/// Awaits `work`, unless the deadline passes first. The deadline is a timer's `sleep`.
+pub async fn before<T>(
     mut deadline: Pin<&mut (dyn Future<Output = ()> + Send)>,
     work: impl Future<Output = T>,
 ) -> Option<T> {

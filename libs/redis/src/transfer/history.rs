@@ -1,9 +1,6 @@
 //! What the log tells about earlier [versions](Version) of a store, for data that is derived from it.
 
 use std::collections::BTreeSet;
-use std::future::poll_fn;
-use std::pin::pin;
-use std::task::Poll;
 use std::time::Duration;
 
 use ferrokit_engine::{
@@ -12,6 +9,7 @@ use ferrokit_engine::{
 use ferrokit_protocol::refusal::Result;
 
 use super::feed::changes_of;
+use crate::concurrency::pace::before;
 use crate::db::ownership::head_of;
 use crate::layout::pages::id_of;
 use crate::listeners::events::ClientId;
@@ -113,13 +111,9 @@ impl Store {
         let mut feed = changes.subscribe_deltas(Some(start_of(changes, version))).await?;
         let mut visit_batch = |batch: &DeltaBatch<'_>| batch.deltas.iter().for_each(&mut *visit);
         while feed.position() < end && !changes.has_no_change_between(feed.position(), end) {
-            let mut next = pin!(feed.next_with(READ_BYTES, &mut visit_batch));
+            let next = feed.next_with(READ_BYTES, &mut visit_batch);
             let mut timeout = self.env().timer.sleep(BATCH_PATIENCE);
-            let next_in_time = poll_fn(|cx| match next.as_mut().poll(cx) {
-                Poll::Pending => timeout.as_mut().poll(cx).map(|()| None),
-                visited => visited.map(Some),
-            });
-            if next_in_time.await.transpose()?.is_none() {
+            if before(timeout.as_mut(), next).await.transpose()?.is_none() {
                 return Ok(false);
             }
         }

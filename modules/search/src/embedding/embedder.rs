@@ -1,16 +1,14 @@
 //! [`Embedder`]: calls a model on threads of its own, since a call blocks for long.
 
-use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::Poll;
 use std::time::Duration;
 
 use async_lock::{OnceCell, Semaphore};
 use ferrokit_embedding::{Error, ErrorKind, Limits, Model};
 use ferrokit_module::env::Env;
+use ferrokit_module::pace::before;
 
 /// The attempts for the text of a query.
 const QUERY_ATTEMPTS: u32 = 3;
@@ -60,14 +58,10 @@ impl Embedder {
     /// Embeds the text of a query. The time limit covers the wait for a turn, and all attempts.
     pub(super) async fn embed_query(self: &Arc<Self>, text: &str) -> Result<Vec<f32>, Error> {
         let deadline = self.env.clock.monotonic() + self.limits.timeout;
-        let mut attempts = pin!(self.attempt_until(self.cut(text), deadline));
+        let attempts = self.attempt_until(self.cut(text), deadline);
         let mut timeout = self.env.timer.sleep(self.limits.timeout);
-        let too_late = |()| Err(Error::new(ErrorKind::Passing, "no answer within timeout_ms"));
-        poll_fn(|cx| match attempts.as_mut().poll(cx) {
-            Poll::Pending => timeout.as_mut().poll(cx).map(too_late),
-            outcome => outcome,
-        })
-        .await
+        let too_late = || Err(Error::new(ErrorKind::Passing, "no answer within timeout_ms"));
+        before(timeout.as_mut(), attempts).await.unwrap_or_else(too_late)
     }
 
     async fn attempt_until(
