@@ -179,7 +179,7 @@ fn changeable(cx: &Context<'_>, name: &[u8]) -> Result<&'static Row, Refusal> {
             ),
         });
     };
-    if matches!(row.change, Change::AtStart) {
+    if !row.change.is_live() {
         return Err(failed(&shown(name), "can't set immutable config"));
     }
     let may_harm = cx.services.settings.enable_protected_configs.get();

@@ -284,10 +284,7 @@ impl Settings {
 
     /// The value of a parameter that modules may know.
     pub(crate) fn of_modules(&self, name: &str) -> Option<String> {
-        let is_of_modules = |row: &&Row| {
-            row.change == Change::Applied(Subsystem::Modules) || row.name == "search-embedders"
-        };
-        let row = row(name.as_bytes()).filter(is_of_modules)?;
+        let row = row(name.as_bytes()).filter(|row| row.change.concerns_modules())?;
         String::from_utf8(self.show(row)).ok()
     }
 
@@ -312,7 +309,10 @@ impl Settings {
         let outcome = outcome.and_then(|()| {
             changes.iter().try_for_each(|(row, _)| match row.change {
                 Change::Applied(subsystem) => apply(subsystem).map_err(|it| refused(row, it)),
-                Change::AtStart | Change::AtOnce | Change::Finally(_) => Ok(()),
+                Change::AtStart
+                | Change::AtStartOfModules
+                | Change::AtOnce
+                | Change::Finally(_) => Ok(()),
             })
         });
         let outcome = outcome.and_then(|()| {

@@ -412,7 +412,7 @@ settings! {
     /// The memory of all search indexes. What does not fit lies in mapped files.
     "search-max-memory" Change::Applied(Subsystem::Modules), search_max_memory: Memory = Memory::new(1 << 30, 1 << 20, u64::MAX);
     /// The embedders that vector fields may name, each as `NAME=openai:URL?model=MODEL` or `NAME=local:DIRECTORY`.
-    "search-embedders" Change::AtStart, search_embedders: List<super::search::Embedders> = List::new(Default::default());
+    "search-embedders" Change::AtStartOfModules, search_embedders: List<super::search::Embedders> = List::new(Default::default());
     /// The memory that caches the graphs of vector sets.
     "vset-max-memory" Change::Applied(Subsystem::Modules), vset_max_memory: Memory = Memory::new(1 << 30, 1 << 20, u64::MAX);
 

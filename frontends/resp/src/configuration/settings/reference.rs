@@ -1,6 +1,5 @@
 //! The reference of parameters, which is made from their table.
 
-use super::change::Change;
 use super::unsupported::UNSUPPORTED;
 use super::unsupported::Weight;
 use super::value::Hint;
@@ -37,7 +36,7 @@ fn row(defaults: &Settings, row: &Row) -> String {
         Hint::OneOf(names) => listed(names.iter().copied()),
     };
     let default = code(&String::from_utf8_lossy(&defaults.show(row)));
-    let live = if row.change == Change::AtStart { "" } else { "live" };
+    let live = if row.change.is_live() { "live" } else { "" };
     let meaning = row.doc.replace('*', "\\*");
     format!("| {} | {value} | {default} | {live} | {meaning} |\n", listed(row.names()))
 }
