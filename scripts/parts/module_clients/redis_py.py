@@ -1,11 +1,13 @@
 """The tests of redis-py for JSON, search, time series, vector sets and the probabilistic types."""
 
+import contextlib
 import dataclasses
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from harness.expectations import Refused
 from harness.foreign_suites import PIP, Result, installed, print_tally, tally, unpacking
 from parts.cluster_clients.redis_py import PACKAGE, PYTEST
 
@@ -47,6 +49,9 @@ class Suite:
         arguments += [f"tests/test_asyncio/{file}"] if self.has_asyncio else []
         arguments += [f"--protocol={protocol}"] if protocol != "default" else []
         with trial.serving() as server:
+            # The tests expect the layout of the reported version. Redis has no such parameter.
+            with contextlib.suppress(Refused):
+                server.ask("CONFIG", "SET", "search-profile-layout", "8")
             arguments += [f"--redis-url=redis://{server}/0", f"--redis-mod-url=redis://{server}/0"]
             results = trial.pytest(f"{self.part}-{label}", self.folder, server, arguments, {})
         print_tally(results)
