@@ -19,11 +19,11 @@ impl InplaceOp2 for AddBias {
     fn cpu_fwd(
         &self,
         rows: &mut CpuStorage,
-        a: &Layout,
+        rows_layout: &Layout,
         bias: &CpuStorage,
-        b: &Layout,
+        bias_layout: &Layout,
     ) -> Result<()> {
-        add_to_rows((rows, a), (bias, b), |sum| sum)
+        add_to_rows((rows, rows_layout), (bias, bias_layout), |sum| sum)
     }
 }
 
@@ -35,11 +35,11 @@ impl InplaceOp2 for AddBiasAndGelu {
     fn cpu_fwd(
         &self,
         rows: &mut CpuStorage,
-        a: &Layout,
+        rows_layout: &Layout,
         bias: &CpuStorage,
-        b: &Layout,
+        bias_layout: &Layout,
     ) -> Result<()> {
-        add_to_rows((rows, a), (bias, b), gelu)
+        add_to_rows((rows, rows_layout), (bias, bias_layout), gelu)
     }
 }
 

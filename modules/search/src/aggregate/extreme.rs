@@ -18,9 +18,8 @@ pub(super) struct Extreme {
 }
 
 impl Extreme {
-    pub(super) fn new(is_greatest: bool) -> Self {
-        Self { is_greatest, numbers: Moments::NONE, text: None }
-    }
+    pub(super) const MIN: Self = Self { is_greatest: false, numbers: Moments::NONE, text: None };
+    pub(super) const MAX: Self = Self { is_greatest: true, numbers: Moments::NONE, text: None };
 
     /// Returns by about how many bytes the state has grown.
     pub(super) fn add(&mut self, value: &Value) -> usize {

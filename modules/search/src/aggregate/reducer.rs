@@ -126,8 +126,8 @@ impl Reducer {
             Reduction::CountDistinct | Reduction::ToList => State::Distinct(BTreeSet::new()),
             Reduction::Quantile(_) => State::Numbers(Vec::new()),
             Reduction::FirstValue(_) | Reduction::RandomSample(_) => State::First(BTreeSet::new()),
-            Reduction::Min => State::Extreme(Extreme::new(false)),
-            Reduction::Max => State::Extreme(Extreme::new(true)),
+            Reduction::Min => State::Extreme(Extreme::MIN),
+            Reduction::Max => State::Extreme(Extreme::MAX),
             Reduction::Collect(ref collection) => State::Collected(collection.start()),
             _ => State::Moments(Moments::NONE),
         }

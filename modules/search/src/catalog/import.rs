@@ -22,8 +22,8 @@ const KNOWN_VERSION: u16 = 23;
 /// A later version may have so many further numbers behind the language of an index.
 const FURTHER_NUMBERS_MAX: usize = 4;
 
-/// The options of an index that stand for a bit that is clear, and for one that is set.
-const OMISSIONS: [(u64, &str); 4] =
+/// The options of an index that stand for a bit that is clear.
+const NEGATIVE_OPTIONS: [(u64, &str); 4] =
     [(1, "NOOFFSETS"), (1 << 1, "NOFIELDS"), (1 << 4, "NOFREQS"), (1 << 6, "NOHL")];
 const HAS_STOP_WORDS: u64 = 1 << 3;
 const HAS_MANY_TEXT_FIELDS: u64 = 1 << 7;
@@ -152,7 +152,7 @@ fn read_index(items: &mut Items<'_>, further_numbers: usize) -> Option<Foreign> 
     if flags & IS_TEMPORARY != 0 {
         out.option("TEMPORARY", (idle_millis / 1000).to_string());
     }
-    OMISSIONS.iter().filter(|(bit, _)| flags & bit == 0).for_each(|(_, name)| out.words(name));
+    NEGATIVE_OPTIONS.iter().filter(|(bit, _)| flags & bit == 0).for_each(|(_, it)| out.words(it));
     if flags & HAS_MANY_TEXT_FIELDS != 0 {
         out.words("MAXTEXTFIELDS");
     }

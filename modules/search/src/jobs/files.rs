@@ -113,6 +113,7 @@ impl Keeper<'_> {
         self.last_tick = Some((now, version));
         // A write tells its follower an instant after it is logged. A whole tick covers that.
         let settled = version.and(earlier);
+        // Writes of other keys wake no job, but make the kept log grow. So ticks go on with a log.
         let mut is_at_rest = version.is_none();
         for Entry { record, index } in listing.entries.values().take_while(|_| !job.is_stopping()) {
             let Some(File { saves, .. }) = self.files.get_mut(&record.id) else { continue };
