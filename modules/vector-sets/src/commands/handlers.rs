@@ -6,11 +6,13 @@ use ferrokit_module::{Call, Outcome, Protocol, Refusal, Reply};
 use ferrokit_vectors::Quantization;
 
 use super::request::{Addition, Similarity, bounds};
-use crate::operations::{self, Match, Probe, SearchOptions};
+use crate::operations::{self, Match, Origin, Probe, SearchOptions};
 
 pub(super) async fn add(call: &mut Call<'_>) -> Outcome {
     let Addition { vector, name, options } = Addition::parse(call.args)?;
-    let is_new = operations::add(&mut call.db, call.args.at(1), name, &vector, options).await?;
+    let origin = if call.frontend.is_replaying() { Origin::Redis } else { Origin::Client };
+    let key = call.args.at(1);
+    let is_new = operations::add_from(&mut call.db, key, name, &vector, options, origin).await?;
     write_boolean(call.reply, is_new);
     Ok(())
 }

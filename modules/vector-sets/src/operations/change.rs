@@ -9,9 +9,17 @@ use crate::refusals::{
     self, INVALID_DEGREE, INVALID_VECTOR, INVALID_WIDTH, dimension_mismatch, projection_mismatch,
 };
 use crate::session::{Address, IfAhead, Session};
-use crate::stored::{Attributes, Header, Point, Record, VectorSetType, node_of};
+use crate::stored::{Attributes, Header, Point, Projection, Record, VectorSetType, node_of};
 
 const MIN_DEGREE: usize = 4;
+
+/// Where a VADD comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Client,
+    /// Redis has run it. So it cannot be refused, and a new set gets the projection of Redis.
+    Redis,
+}
 
 /// How to [`add`] a vector. The first vector of a set fixes `reduce`, `quantization` and `degree`,
 /// and all others must name the same.
@@ -51,10 +59,14 @@ impl AddOptions<'_> {
         Ok(())
     }
 
-    fn new_header(&self, dimensions: usize, id: u64) -> Result<Header> {
+    fn new_header(&self, dimensions: usize, origin: Origin, id: u64) -> Result<Header> {
         let stored = self.reduce.unwrap_or(dimensions);
         let header = Header::new(stored, self.quantization, self.degree, id)?;
-        Ok(Header { input_dimensions: self.reduce.and(Some(dimensions)), ..header })
+        let projection = match (self.reduce, origin) {
+            (Some(_), Origin::Redis) => Projection::Hadamard,
+            _ => Projection::Randomized,
+        };
+        Ok(Header { input_dimensions: self.reduce.and(Some(dimensions)), projection, ..header })
     }
 
     fn check_against(&self, header: &Header, dimensions: usize) -> Result<()> {
@@ -88,18 +100,32 @@ pub async fn add(
     vector: &[f32],
     options: AddOptions<'_>,
 ) -> Result<bool> {
+    add_from(db, key, name, vector, options, Origin::Client).await
+}
+
+pub(crate) async fn add_from(
+    db: &mut Db<'_>,
+    key: &[u8],
+    name: &[u8],
+    vector: &[f32],
+    options: AddOptions<'_>,
+    origin: Origin,
+) -> Result<bool> {
     options.check(vector.len())?;
     let address = Address::new(db, key);
     let mut value = db.write_value::<VectorSetType>(key).await?;
     let header = match Header::read(&value)? {
         Some(header) => header,
-        None => options.new_header(vector.len(), value.random())?,
+        None => options.new_header(vector.len(), origin, value.random())?,
     };
     options.check_against(&header, vector.len())?;
-    let numbers = match options.reduce {
-        Some(dimensions) => project(widened(vector), dimensions),
-        None => widened(vector),
-    };
+    let mut numbers = widened(vector);
+    if options.reduce.is_some() {
+        numbers = project(&mut value, &header, numbers).await?;
+    }
+    if origin == Origin::Redis {
+        Point::zero_if_lost(&mut numbers);
+    }
     let point = Point::new(&header.codec, &numbers, name)?;
     let width = options.width.max(header.degree);
 

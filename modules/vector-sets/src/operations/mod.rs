@@ -7,6 +7,7 @@ mod inspect;
 mod search;
 
 pub use self::change::{AddOptions, add, remove, set_attributes};
+pub(crate) use self::change::{Origin, add_from};
 pub use self::inspect::{
     Embedding, Info, attributes, contains, embedding, info, len, links, random, range,
 };

@@ -119,7 +119,9 @@ async fn query_of(
     };
     let codec = &session.header.codec;
     let numbers = match session.header.input_dimensions {
-        Some(input) if vector.len() == input => project(widened(vector), codec.dimensions()),
+        Some(input) if vector.len() == input => {
+            project(value, &session.header, widened(vector)).await?
+        }
         _ if vector.len() == codec.dimensions() => widened(vector),
         Some(input) => return Err(projection_mismatch(vector.len(), input)),
         None => return Err(dimension_mismatch(vector.len(), codec.dimensions())),

@@ -9,6 +9,19 @@ use super::{Fields, NONE};
 use crate::refusals::{INVALID_VECTOR, damaged};
 
 const FORMAT: u8 = 1;
+/// It adds the kind of the projection. Only a set with a projection of Redis needs it.
+const FORMAT_WITH_PROJECTION: u8 = 2;
+
+/// How REDUCE makes a vector shorter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Projection {
+    /// A randomised Hadamard transform, for the sets that are made here.
+    Randomized = 0,
+    /// The first rows of a Hadamard matrix, as in Redis 8.6 and 8.8.
+    Hadamard = 1,
+    /// Any other matrix that came from Redis. The table has its rows.
+    Matrix = 2,
+}
 
 /// Names the contents of a set. Each write gives it a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +39,8 @@ pub(crate) struct Header {
     pub(crate) degree: usize,
     /// The dimensions before the projection, if there is one.
     pub(crate) input_dimensions: Option<usize>,
+    /// It counts only with `input_dimensions`.
+    pub(crate) projection: Projection,
     /// Random. It stays when the key is renamed, and names the cache.
     pub(crate) id: u64,
     pub(crate) version: Version,
@@ -51,6 +66,7 @@ impl Header {
             codec: codec.map_err(|_| INVALID_VECTOR)?,
             degree,
             input_dimensions: None,
+            projection: Projection::Randomized,
             id,
             version: Version { number: 0, stamp: id },
             added: 0,
@@ -80,7 +96,11 @@ impl Header {
             Quantization::Binary => 2,
         };
         let entry = self.entry.unwrap_or(Entry { node: NONE, level: 0 });
-        let mut bytes = vec![FORMAT, quantization];
+        let mut bytes = match self.projection {
+            Projection::Randomized => vec![FORMAT],
+            other => vec![FORMAT_WITH_PROJECTION, other as u8],
+        };
+        bytes.push(quantization);
         bytes.extend((self.degree as u16).to_le_bytes());
         bytes.extend((self.codec.dimensions() as u32).to_le_bytes());
         bytes.extend((self.input_dimensions.unwrap_or(0) as u32).to_le_bytes());
@@ -95,10 +115,19 @@ impl Header {
     }
 
     fn decode(mut fields: Fields<'_>) -> Option<Self> {
-        let quantization = match fields.array()? {
-            [FORMAT, 0] => Quantization::None,
-            [FORMAT, 1] => Quantization::Q8,
-            [FORMAT, 2] => Quantization::Binary,
+        let projection = match fields.u8()? {
+            FORMAT => Projection::Randomized,
+            FORMAT_WITH_PROJECTION => match fields.u8()? {
+                1 => Projection::Hadamard,
+                2 => Projection::Matrix,
+                _ => return None,
+            },
+            _ => return None,
+        };
+        let quantization = match fields.u8()? {
+            0 => Quantization::None,
+            1 => Quantization::Q8,
+            2 => Quantization::Binary,
             _ => return None,
         };
         let degree = usize::from(fields.u16()?);
@@ -107,6 +136,7 @@ impl Header {
             codec: Codec::new(dimensions, Element::F32, Metric::Cosine, quantization).ok()?,
             degree,
             input_dimensions: Some(fields.u32()? as usize).filter(|&input| input > 0),
+            projection,
             id: fields.u64()?,
             version: Version { stamp: fields.u64()?, number: fields.u64()? },
             added: fields.u64()?,
@@ -118,6 +148,7 @@ impl Header {
         let is_sound = fields.0.is_empty()
             && header.shape().degree() == degree
             && header.input_dimensions.is_none_or(|n| (dimensions..=MAX_DIMENSIONS).contains(&n))
+            && (header.input_dimensions.is_some() || projection == Projection::Randomized)
             && header.entry.is_some_and(|it| it.node < header.node_limit && it.level <= MAX_LEVEL);
         is_sound.then_some(header)
     }

@@ -8,14 +8,17 @@
 //! | deque | the [journal] |
 
 mod header;
+mod import;
 pub(crate) mod journal;
 mod node;
 mod restore;
 
 use ferrokit_module::Result;
-use ferrokit_module::types::{PayloadReader, TypeName, ValueReader, ValueType, ValueWriter};
+use ferrokit_module::types::{
+    DumpError, PayloadReader, TypeName, ValueReader, ValueType, ValueWriter,
+};
 
-pub(crate) use self::header::{Header, Version};
+pub(crate) use self::header::{Header, Projection, Version};
 pub(crate) use self::node::{Attributes, Links, Node, Point};
 use crate::refusals::damaged;
 
@@ -28,15 +31,19 @@ pub struct VectorSetType;
 
 impl ValueType for VectorSetType {
     const NAME: TypeName = TypeName::new("vectorset");
+    /// Far above the version of Redis, whose payloads have another form.
     const PAYLOAD_VERSION: u16 = 1000;
-    const OLDEST_PAYLOAD_VERSION: u16 = 1000;
 
     async fn restore(
         &self,
         payload: &mut PayloadReader<'_>,
         value: &mut ValueWriter<'_>,
     ) -> Result<()> {
-        value.restore_parts(payload).await?;
+        match payload.version() {
+            import::VERSION => return import::import(payload, value).await,
+            Self::PAYLOAD_VERSION => value.restore_parts(payload).await?,
+            _ => return Err(DumpError::Format.into()),
+        }
         restore::check(value).await?;
         self.copy(value).await
     }
@@ -51,7 +58,7 @@ impl ValueType for VectorSetType {
     }
 }
 
-/// What the table has for a node.
+/// What the table has under a number, which is mostly a node.
 #[derive(Clone, Copy)]
 pub(crate) enum Record {
     /// Its [`Point`].
@@ -62,6 +69,8 @@ pub(crate) enum Record {
     Attributes = b'a' as isize,
     /// The next free node, if it is free.
     Free = b'f' as isize,
+    /// The row with that number of a [matrix](Projection::Matrix).
+    MatrixRow = b'm' as isize,
 }
 
 impl Record {
@@ -122,4 +131,8 @@ impl<'b> Fields<'b> {
 
 fn nodes_in(bytes: &[u8]) -> impl Iterator<Item = u32> {
     bytes.as_chunks().0.iter().map(|&node| u32::from_le_bytes(node))
+}
+
+pub(crate) fn floats_in(bytes: &[u8]) -> impl Iterator<Item = f64> {
+    bytes.as_chunks().0.iter().map(|&float| f32::from_le_bytes(float).into())
 }

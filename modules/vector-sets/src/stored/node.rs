@@ -33,6 +33,15 @@ impl Point {
         })
     }
 
+    /// Redis takes a vector whose squared length is no finite float, and keeps nothing of its
+    /// direction. Zeros stand for it here.
+    pub(crate) fn zero_if_lost(numbers: &mut [f64]) {
+        let squared_norm = numbers.iter().map(|number| number * number).sum::<f64>();
+        if !(squared_norm as f32).is_finite() {
+            numbers.fill(0.0);
+        }
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let sizes = [self.norm, self.largest].map(f32::to_le_bytes);
         [sizes.as_flattened(), self.vector.as_bytes(), &self.name].concat()

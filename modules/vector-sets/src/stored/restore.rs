@@ -4,7 +4,7 @@ use ferrokit_module::failure::ErrorKind;
 use ferrokit_module::types::{DumpError, ValueReader};
 use ferrokit_module::{Refusal, Result};
 
-use super::{Attributes, Header, Links, NONE, Point, Record, node_in, node_of};
+use super::{Attributes, Header, Links, NONE, Point, Projection, Record, node_in, node_of};
 use crate::refusals::damaged;
 
 /// Checks all that the commands rely on. They do not rely on where the links lead.
@@ -20,6 +20,7 @@ async fn check_parts(value: &mut ValueReader<'_>) -> Result<()> {
     let free = (header.node_limit as usize).checked_sub(value.tree_len()).ok_or_else(damaged)?;
     require(free <= value.table_len())?;
     check_free_nodes(value, &header, free).await?;
+    let rows = check_matrix(value, &header).await?;
 
     let mut elements = 0;
     let mut attributed = 0;
@@ -33,7 +34,19 @@ async fn check_parts(value: &mut ValueReader<'_>) -> Result<()> {
     }
     // Each node was found under its own name, so no name is left for anything else.
     require(elements == value.tree_len() && attributed == header.attributed)?;
-    require(value.table_len() == 2 * elements + long + free)
+    require(value.table_len() == 2 * elements + long + free + rows)
+}
+
+/// Returns the number of its rows.
+async fn check_matrix(value: &mut ValueReader<'_>, header: &Header) -> Result<usize> {
+    let (Projection::Matrix, Some(columns)) = (header.projection, header.input_dimensions) else {
+        return Ok(0);
+    };
+    let rows = header.codec.dimensions();
+    for row in 0..rows as u32 {
+        require(Record::MatrixRow.get(value, row).await?.len() == columns * size_of::<f32>())?;
+    }
+    Ok(rows)
 }
 
 /// The chain of free nodes ends after `count` of them, so it has none twice.

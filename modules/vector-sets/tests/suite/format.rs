@@ -72,6 +72,26 @@ fn stored_sets_are_read() {
     }
 }
 
+/// Each was imported from Redis 8.8, whose `VEMB` has given these numbers for the vector 1, 2, 3, 4.
+#[test]
+fn stored_sets_with_a_projection_of_redis_are_read() {
+    for (payload, expected) in [
+        (&include_bytes!("../fixtures/format-2-hadamard.dump")[..], [5.0, -1.0]),
+        (&include_bytes!("../fixtures/format-2-matrix.dump")[..], [7.0, -2.0]),
+    ] {
+        let case = Case::in_memory();
+        assert!(case.run(async |db| restore(db, payload).await).unwrap());
+        let options = AddOptions { reduce: Some(2), ..options(Quantization::None) };
+        case.add(1, &[1.0, 2.0, 3.0, 4.0], options);
+        for name in [b"0", b"1"] {
+            let embedding = case.run(async |db| sets::embedding(db, KEY, name).await).unwrap();
+            let numbers = embedding.unwrap().numbers;
+            let is_close = |at: usize| (numbers[at] - expected[at]).abs() < 1e-5;
+            assert!(numbers.len() == 2 && is_close(0) && is_close(1), "{numbers:?}");
+        }
+    }
+}
+
 fn spoil(bytes: &mut Vec<u8>, random: &mut SmallRng) {
     let at = random.random_range(0..bytes.len());
     match random.random_range(0..8) {

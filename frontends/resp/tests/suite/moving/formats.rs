@@ -69,15 +69,14 @@ fn the_files_of_real_servers_hold_what_their_commands_give() {
     }
 }
 
+#[cfg(feature = "vector-sets")]
 #[test]
-fn what_only_redis_8_has_is_named_or_converted() {
+fn what_only_redis_8_has_is_converted() {
     let server = TestServer::on("memory:");
     let report = load(server.server.store(), &fixture("redis-8.8-extras")).unwrap();
-    let mut skipped: Vec<String> = report.skipped.listed.iter().map(ToString::to_string).collect();
-    skipped.sort_unstable();
-    assert_eq!(skipped, ["database 0, key \"vectors\": it has the type 'vectorset' of a module"]);
+    assert_eq!(report.skipped.count, 0);
     let mut client = server.client();
-    assert_eq!(client.scan(""), ["array", "plain", "produced", "released", "ring"]);
+    assert_eq!(client.scan(""), ["array", "plain", "produced", "released", "ring", "vectors"]);
     let pending = client.ask("XPENDING released group - + 9");
     let owners: Vec<&str> = pending.array().iter().map(|it| it.array()[1].text()).collect();
     assert_eq!(owners, ["", "ann"]);
@@ -89,6 +88,7 @@ fn arrays_producers_and_released_entries_survive_the_format_of_redis_8_8() {
     let original = TestServer::on("memory:");
     load(original.server.store(), &fixture("redis-8.8-extras")).unwrap();
     let mut client = original.client();
+    client.ask("DEL vectors");
     run_all(&mut client, (0..3000).map(|number| format!("ARSET long {number}000 {number:0100}")));
     let id = client.ask("XADD released IDMP producer message * a 1");
     let (file, _) = save(

@@ -20,6 +20,8 @@ mod probabilistic;
 mod program;
 mod replicated_forms;
 mod streaming;
+#[cfg(feature = "vector-sets")]
+mod vector_sets;
 
 use std::process::{Output, Stdio};
 

@@ -106,8 +106,9 @@ fn a_failed_import_leaves_an_empty_store() {
     let mut damaged = fixture("redis-7.2");
     *damaged.last_mut().unwrap() ^= 1;
     let library = b"REDIS0011\xF5\x0F#!lua name=bad\n\x00\x01k\x01v\xFF\0\0\0\0\0\0\0\0";
-    let extras = fixture("redis-8.8-extras");
-    let place = Place::with(&[("damaged", &damaged), ("extras", &extras), ("library", library)]);
+    // The key `m` has a value without items, of a module's type whose name is nine times `A`.
+    let module = b"REDIS0011\x00\x01k\x01v\x07\x01m\x00\x00\xFF\0\0\0\0\0\0\0\0";
+    let place = Place::with(&[("damaged", &damaged), ("module", module), ("library", library)]);
     place.expect("import absent", 1, "absent");
     assert!(!place.has("ferrokit-data"));
     place.expect(
@@ -115,11 +116,11 @@ fn a_failed_import_leaves_an_empty_store() {
         1,
         &format!("damaged at offset {}: the checksum", damaged.len() - 8),
     );
-    place.expect("import extras", 1, "database 0, key \"vectors\": it has the type");
+    place.expect("import module", 1, "database 0, key \"m\": it has the type");
     place.expect("import library", 1, "the library \"#!lua name=bad\" does not load");
-    place.expect("import extras --engine memory:", 1, "keeps nothing");
+    place.expect("import module --engine memory:", 1, "keeps nothing");
     place.expect("export out.rdb", 0, "exported 0 keys and 0 libraries");
-    place.expect("import extras --skip-unsupported", 0, "left out 1 key");
+    place.expect("import module --skip-unsupported", 0, "left out 1 key");
 }
 
 #[test]

@@ -9,7 +9,7 @@ fn place_with(lines: &str) -> Place {
     Place::with(&[("sent.aof", &lines.lines().flat_map(encode).collect::<Vec<u8>>())])
 }
 
-fn words(reply: &Value) -> String {
+pub(super) fn words(reply: &Value) -> String {
     match reply {
         Value::Array(items) => items.iter().map(words).collect::<Vec<_>>().join(" "),
         Value::Integer(number) => number.to_string(),

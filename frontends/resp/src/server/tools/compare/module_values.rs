@@ -68,7 +68,7 @@ impl Pair<'_> {
         let described = self.ask(&[b"VINFO", key])?;
         let mut difference =
             Difference::in_fields(&VECTOR_SET_FIELDS, described.each_ref(), "the vector set");
-        // With REDUCE, each server has a projection of its own.
+        // With REDUCE, the projections differ unless one set was copied from the other.
         let is_projected = described[0].field("projection-input-dim").integer() > Some(0);
         let count = CHUNK_ELEMENTS.to_string();
         let mut next = Some(b"-".to_vec());
@@ -82,7 +82,9 @@ impl Pair<'_> {
             }
             self.flush()?;
             for _ in names.items() {
-                let attributes = self.receive()?;
+                let answers = self.receive()?;
+                // Redis shows the empty attributes of SETATTR, until it loads the set from a file.
+                let attributes = answers.each_ref().map(Value::bytes);
                 let vectors = self.receive()?;
                 let [one, other] = vectors.each_ref().map(Value::items);
                 let are_alike = one.len() == other.len() && (is_projected || are_close(one, other));
@@ -104,7 +106,11 @@ pub(super) fn number(text: &Value) -> f64 {
     str::from_utf8(text.bytes()).ok().and_then(|it| it.parse().ok()).unwrap_or(f64::NAN)
 }
 
+/// Redis shows `nan` for a vector whose length has overflowed. Nothing is left to compare then.
 fn are_close(one: &[Value], other: &[Value]) -> bool {
+    if one.iter().chain(other).any(|it| number(it).is_nan()) {
+        return true;
+    }
     let allowed = QUANTIZATION_ERROR * one.iter().map(|it| number(it).abs()).fold(0.0, f64::max);
     one.iter().zip(other).all(|(one, other)| (number(one) - number(other)).abs() <= allowed)
 }
