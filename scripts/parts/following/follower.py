@@ -119,10 +119,8 @@ class Follower:
         wait_until(is_done, "the follower has caught up", CATCH_UP_SECS, pause=0.02)
         return state.get("master_link_error", "")
 
-    def check(self, where: str, may_flush: bool = False) -> None:
+    def check(self, where: str) -> None:
         """Reports a stop or a difference. A full sync then lets the experiment go on."""
         if problem := self.catch_up() or self.trial.differences(self.primary, self.server):
             self.trial.report(where, problem)
-            if may_flush:
-                self.primary.ask("FLUSHALL")
             self.sync()

@@ -34,8 +34,11 @@ MORE_FORMS = {
         XREADGROUP GROUP group consumer [COUNT count] CLAIM idle [NOACK] STREAMS key new""",
     # Redis 8.8 does not replicate a VADD of an element that exists.
     "vectors": """
-        VADD own_key VALUES 3 1 signed signed fresh [CAS] [EF 50] [SETATTR 1] [M 16]
-        (VREM own_key index|VSETATTR own_key index count)""",
+        VADD own_key VALUES 3 score signed signed fresh [CAS] [EF 50] [SETATTR value] [M 16]
+        VADD FLOATS VALUES 4 score score signed signed fresh NOQUANT M 4 [SETATTR value]
+        VADD BITS VALUES 3 score signed signed fresh BIN M 5 [CAS]
+        VADD REDUCED REDUCE 3 VALUES 5 score signed signed signed 1 fresh M 4 [SETATTR value]
+        (VREM (own_key|FLOATS|BITS|REDUCED) index|VSETATTR (own_key|FLOATS|BITS|REDUCED) index value)""",
 }
 MORE_GENERIC_FORMS = """
     (EXPIRE key 5000|PEXPIRE target (-1|20)|EXPIREAT key 7000000000) [NX|XX|GT|LT]
@@ -67,7 +70,7 @@ def require_forms(server: Server) -> None:
 
 
 def commands_of_round(seed: int) -> list[Command]:
-    """Consecutive seeds go through all types."""
+    """Consecutive seeds go through all types. A PING marks the middle."""
     dice = random.Random(seed)
     words = COMPARE["Words"](dice, FORMS)
     words.kind = sorted(FORMS)[seed % len(FORMS)]
@@ -75,7 +78,9 @@ def commands_of_round(seed: int) -> list[Command]:
     words.size = min(words.size, 300)
     commands: list[Command] = [line.encode().split() for line in ["FLUSHALL", *COMPARE["OTHER_KEYS"]]]
     commands.append(words.make("CONFIG SET STREAM-NODE-MAX-ENTRIES (1|3|100)"))
-    for _ in range(STEPS):
+    for step in range(STEPS):
+        if step == STEPS // 2:
+            commands.append([b"PING"])
         forms = GENERIC_FORMS if words.chance(0.05) else FORMS[words.kind]
         command = words.grow() if words.chance(0.2) else words.make(forms)
         if words.chance(0.05):
@@ -112,9 +117,16 @@ def run(trial: Trial, seeds: range) -> None:
         require_forms(primary)
         for seed in seeds:
             where = f"--seed {seed} --rounds 1"
-            send(primary, commands_of_round(seed))
-            # A full sync cannot bring vector sets.
-            follower.check(where, may_flush=True)
+            commands = commands_of_round(seed)
+            if seed // len(FORMS) % 2:
+                # Every other round of a type goes on with the values that a full sync has brought.
+                middle = commands.index([b"PING"])
+                send(primary, commands[:middle])
+                follower.check(where)
+                follower.sync()
+                commands = commands[middle:]
+            send(primary, commands)
+            follower.check(where)
             kind = sorted(FORMS)[seed % len(FORMS)]
             if kind in ("hash", "stream", *NEWEST_KINDS):
                 rewrite(primary)
