@@ -27,9 +27,11 @@ pub(super) enum Format {
 /// letters it needs the name of a format behind it.
 pub(super) fn is_format_option(word: &[u8], next: Option<&[u8]>) -> bool {
     let is_next = |name: &str| next.is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()));
-    word == b"FORMAT" && next.is_some()
-        || word.eq_ignore_ascii_case(b"FORMAT")
-            && ["STRING", "STRINGS", "EXPAND1", "EXPAND"].into_iter().any(is_next)
+    if word == b"FORMAT" {
+        return next.is_some();
+    }
+    word.eq_ignore_ascii_case(b"FORMAT")
+        && ["STRING", "STRINGS", "EXPAND1", "EXPAND"].into_iter().any(is_next)
 }
 
 impl Format {
@@ -52,7 +54,7 @@ impl Format {
         pacer: &mut Pacer,
     ) -> Result<()> {
         let is_container = matches!(value.view(), View::Array(_) | View::Object(_));
-        if self == Self::Text || self == Self::ExpandScalars && is_container {
+        if self == Self::Text || (self == Self::ExpandScalars && is_container) {
             reply.bulk(&print_paced(value.0, Layout::default()).await?);
             pacer.spend(value.0.len()).await;
             return Ok(());

@@ -1,13 +1,13 @@
 //! The handlers of the commands that write.
 
 use ferrokit_module::builtin::Condition;
-use ferrokit_module::{Call, Command, Outcome, Refusal, Reply, Result};
+use ferrokit_module::{Call, Cause, Command, Db, Outcome, Refusal, Reply, Result};
 
 use super::formats::{Format, is_format_option};
 use super::{at_most, last_path, replies, wrong_arity};
 use crate::pacer::Pacer;
 use crate::value::print_paced;
-use crate::{Arithmetic, Kind, Layout, Path, Precision, Value, View, api};
+use crate::{Arithmetic, Kind, Layout, Path, Precision, Value, View, api, cause_of};
 
 const UNKNOWN_PRECISION: Refusal = Refusal::text("ERR FPHA takes BF16, FP16, FP32 or FP64");
 const UNKNOWN_INPUT_FORMAT: Refusal = Refusal::text("ERR wrong format");
@@ -68,9 +68,28 @@ pub(super) async fn set_many(call: &mut Call<'_>) -> Outcome {
         writes.push((args.at(index), path, Value::parse_paced(text, None).await?));
         pacer.spend(text.len()).await;
     }
-    api::set_many(&mut call.db, &writes).await?;
+    if call.frontend.is_replaying() {
+        set_many_as_redis(&mut call.db, &writes).await?;
+    } else {
+        api::set_many(&mut call.db, &writes).await?;
+    }
     call.reply.ok();
     Ok(())
+}
+
+/// RedisJSON passes over a value that has no place to go.
+async fn set_many_as_redis(db: &mut Db<'_>, writes: &[(&[u8], Path, Value)]) -> Result<()> {
+    let mut scope = db.begin(db.key_set(writes.iter().map(|(key, ..)| *key))).await;
+    let mut inside = db.within(&mut scope);
+    for (key, path, value) in writes {
+        if let Err(refusal) = api::set(&mut inside, key, path, value, Condition::Always).await
+            && !matches!(cause_of(&refusal), Some(Cause::InvalidPath | Cause::OutOfRange))
+        {
+            return Err(refusal);
+        }
+        inside.store().pause().await;
+    }
+    db.commit(scope).await
 }
 
 /// `JSON.MERGE key path value [FORMAT JSON|STRING]`.
@@ -83,15 +102,21 @@ pub(super) async fn merge(call: &mut Call<'_>) -> Outcome {
     let path = Path::parse(call.args.at(2))?;
     let patch = Value::parse_paced(call.args.at(3), None).await?;
     let key = call.args.at(1);
-    let is_merged = match patch.view() {
-        // RedisJSON has stored the null, and a follower must have the same document.
-        View::Null if call.frontend.is_replaying() => {
-            api::set(&mut call.db, key, &path, &patch, Condition::Always).await?
-        }
-        _ => api::merge(&mut call.db, key, &path, &patch).await?,
+    let is_merged = match call.frontend.is_replaying() {
+        true => merge_as_redis(&mut call.db, key, &path, &patch).await?,
+        false => api::merge(&mut call.db, key, &path, &patch).await?,
     };
     replies::ok_or_null(call.reply, is_merged);
     Ok(())
+}
+
+/// RedisJSON stores the patch `null`, and keeps the nulls in a patch whose target is absent.
+async fn merge_as_redis(db: &mut Db<'_>, key: &[u8], path: &Path, patch: &Value) -> Result<bool> {
+    if matches!(patch.view(), View::Null) {
+        return api::set(db, key, path, patch, Condition::Always).await;
+    }
+    let is_new = api::set(db, key, path, patch, Condition::IfAbsent).await?;
+    if is_new { Ok(true) } else { api::merge(db, key, path, patch).await }
 }
 
 /// `JSON.DEL key [path]`.

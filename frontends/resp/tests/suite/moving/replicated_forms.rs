@@ -179,12 +179,12 @@ fn clients_cannot_use_these_forms_and_malformed_ones_are_named() {
 fn documents_and_series_get_what_the_modules_of_redis_have_made_of_a_command() {
     let sent = r#"JSON.SET j $ {"a":1,"b":[2,3]}
         JSON.MERGE j $.a null
+        JSON.MERGE j $.c {"d":null}
+        JSON.MSET j $.absent.e 1 j $..absent 1 j $.c.e 2
         JSON.ARRPOP j FORMAT EXPAND $.b
         TS.CREATE s LABELS a b retention 5 RETENTION 500 odd
         TS.MADD s 1 1 s 100 2"#;
+    let document = r#"{"a":null,"b":[2],"c":{"d":null,"e":2}}"#;
     let series = "s a b retention 5 RETENTION 500 100 2";
-    check(
-        sent,
-        &[("JSON.GET j", r#"{"a":null,"b":[2]}"#), ("TS.MRANGE - + WITHLABELS FILTER a=b", series)],
-    );
+    check(sent, &[("JSON.GET j", document), ("TS.MRANGE - + WITHLABELS FILTER a=b", series)]);
 }
