@@ -50,6 +50,13 @@ impl Labels {
         self.0.is_empty()
     }
 
+    /// Redis lets a name repeat. Its first value counts here.
+    pub(crate) fn of_redis<'a>(pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<Self> {
+        let mut names = HashSet::new();
+        let pairs = pairs.filter(|(name, value)| !name.is_empty() && !value.is_empty());
+        Self::new(pairs.filter(|(name, _)| names.insert(*name)))
+    }
+
     pub(crate) fn from_stored(bytes: &[u8]) -> Self {
         Self(bytes.into())
     }

@@ -105,9 +105,6 @@ fn wrong_requests_are_refused_and_make_no_key() {
         ("TS.READ k 0 BLOCK -1 1", "timeout"),
         ("TS.READ k 0 BLOCK 1 0", "COUNT"),
         ("TS.READ k 0 MAX_COUNT 1 BLOCK 1 2", "greater than MAX_COUNT"),
-        ("TS.CREATE new RETENTION 5 LABELS a b RETENTION 6", "conflicting values of RETENTION"),
-        ("TS.RANGE k - + COUNT 1 COUNT 2", "conflicting"),
-        ("TS.MGET FILTER a=b FILTER c=d", "conflicting"),
     ] {
         refused(client, words, why);
     }
@@ -301,7 +298,7 @@ fn the_options_of_a_write_apply_in_every_order() {
     let shared = ["LABELS a b", "RETENTION 70 CHUNK_SIZE 64", "IGNORE 5 2 DUPLICATE_POLICY max"];
     for (command, own, sample) in [
         ("TS.CREATE new", "ENCODING uncompressed", "[]"),
-        ("TS.ALTER old", "CHUNK_SIZE 64", "[]"),
+        ("TS.ALTER old", "ENCODING compressed", "[]"),
         ("TS.ADD new 1 2", "UNCOMPRESSED", "[1 2]"),
         ("TS.INCRBY new 2", "TIMESTAMP 9", "[9 2]"),
         ("TS.DECRBY new 2", "TIMESTAMP 9", "[9 -2]"),
@@ -325,12 +322,31 @@ fn the_options_of_a_write_apply_in_every_order() {
     }
     client.check("TS.ADD new 9 5 LABELS a b ON_DUPLICATE sum", ":9\r\n");
     check(client, "TS.GET new", "[9 3]");
+}
 
-    client.check("TS.CREATE named LABELS retention 30 encoding utf8", OK);
-    assert_eq!(described(client, "named", "labels"), "[[retention 30] [encoding utf8]]");
-    assert_eq!(described(client, "named", "duplicatePolicy"), "block");
-    client.check("ts.alter named labels a b retention 30", OK);
-    assert_eq!(described(client, "named", "retentionTime"), "30");
+#[test]
+fn a_label_may_have_the_name_of_an_option_and_the_last_of_two_options_counts() {
+    let server = TestServer::on("memory:");
+    let client = &mut server.client();
+    for (options, retention, labels) in [
+        ("RETENTION 1 RETENTION 2", "2", "[]"),
+        ("LABELS retention 30 encoding utf8", "0", "[[retention 30] [encoding utf8]]"),
+        ("labels a b retention 30", "30", "[[a b] [retention 30]]"),
+        ("labels retention long ignore yes", "0", "[[retention long] [ignore yes]]"),
+        ("LABELS ENCODING utf8 RETENTION 7", "7", "[[ENCODING utf8]]"),
+        ("LABELS COMPRESSED yes UNCOMPRESSED RETENTION 7", "7", "[[COMPRESSED yes]]"),
+        ("RETENTION 5 LABELS RETENTION 6", "5", "[[RETENTION 6]]"),
+    ] {
+        client.ask("DEL k");
+        client.check(&format!("TS.CREATE k {options}"), OK);
+        assert_eq!(described(client, "k", "retentionTime"), retention, "{options}");
+        assert_eq!(described(client, "k", "labels"), labels, "{options}");
+    }
+    client.check("TS.INCRBY k 1 TIMESTAMP 1 TIMESTAMP 2", ":2\r\n");
+    client.check("TS.ADD k 3 1", ":3\r\n");
+    client.check("TS.ADD k 3 9 ON_DUPLICATE min ON_DUPLICATE max", ":3\r\n");
+    check(client, "TS.RANGE k - + COUNT 1 COUNT 2", "[[2 1] [3 9]]");
+    check(client, "TS.MGET FILTER a=b FILTER RETENTION=6", "[[k [] [3 9]]]");
 }
 
 #[test]

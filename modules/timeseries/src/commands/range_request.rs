@@ -37,8 +37,8 @@ pub(super) struct RangeRequest {
     has_open_end: bool,
     /// How many lists of aggregators AGGREGATION takes.
     lists: usize,
-    /// The lists, and the duration of a bucket.
-    aggregation: Option<(Vec<Vec<Aggregator>>, u64)>,
+    aggregators: Vec<Vec<Aggregator>>,
+    duration: u64,
     alignment: Option<u64>,
     timestamp: Option<BucketTimestamp>,
     reports_empty: bool,
@@ -56,7 +56,8 @@ impl RangeRequest {
             has_open_start,
             has_open_end,
             lists,
-            aggregation: None,
+            aggregators: Vec::new(),
+            duration: 0,
             alignment: None,
             timestamp: None,
             reports_empty: false,
@@ -76,24 +77,19 @@ impl RangeRequest {
         if words.take("LATEST") {
             self.query.latest = true;
         } else if words.take("FILTER_BY_TS") {
-            words.once(&mut self.query.timestamps, timestamps)?;
+            self.query.timestamps = Some(timestamps(words)?);
         } else if words.take("FILTER_BY_VALUE") {
-            words.once(&mut self.query.values, |words| {
-                Ok(words.number(BAD_MIN)?..=words.number(BAD_MAX)?)
-            })?;
+            self.query.values = Some(words.number(BAD_MIN)?..=words.number(BAD_MAX)?);
         } else if words.take("COUNT") {
-            words.once(&mut self.query.count, count)?;
+            self.query.count = Some(count(words)?);
         } else if words.take("ALIGN") {
-            let mut alignment = self.alignment;
-            words.once(&mut alignment, |words| self.alignment(words))?;
-            self.alignment = alignment;
+            self.alignment = Some(self.alignment(words)?);
         } else if words.take("AGGREGATION") {
-            words.once(&mut self.aggregation, |words| {
-                let lists = (0..self.lists).map(|_| aggregators(words.word()?));
-                Ok((lists.collect::<Result<_>>()?, words.unsigned(errors::BAD_DURATION)?))
-            })?;
+            let lists = (0..self.lists).map(|_| aggregators(words.word()?));
+            self.aggregators = lists.collect::<Result<_>>()?;
+            self.duration = words.unsigned(errors::BAD_DURATION)?;
         } else if words.take("BUCKETTIMESTAMP") {
-            words.once(&mut self.timestamp, |words| bucket_timestamp(words.word()?))?;
+            self.timestamp = Some(bucket_timestamp(words.word()?)?);
         } else if words.take("EMPTY") {
             self.reports_empty = true;
         } else {
@@ -114,13 +110,13 @@ impl RangeRequest {
 
     /// The query with one of the lists of aggregators.
     pub(super) fn query(&mut self, list: usize) -> Result<&Query> {
-        let Some((lists, duration)) = &self.aggregation else {
+        let Some(aggregators) = self.aggregators.get(list) else {
             let is_plain = self.alignment.is_none() && self.timestamp.is_none();
             return require(is_plain && !self.reports_empty, NO_AGGREGATION).map(|()| &self.query);
         };
         self.query.aggregation = Some(Aggregation {
-            aggregators: lists[list].clone(),
-            buckets: Buckets::new(*duration, self.alignment.unwrap_or(0))?,
+            aggregators: aggregators.clone(),
+            buckets: Buckets::new(self.duration, self.alignment.unwrap_or(0))?,
             timestamp: self.timestamp.unwrap_or_default(),
             reports_empty: self.reports_empty,
         });

@@ -31,7 +31,7 @@ enum Start {
     AfterNewest,
 }
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy)]
 struct Block {
     /// 0 is no limit.
     timeout_millis: u64,
@@ -88,12 +88,10 @@ impl Request {
         let mut count_max = None;
         while words.peek().is_some() {
             if words.take("MAX_COUNT") {
-                words.once(&mut count_max, count)?;
+                count_max = Some(count(words)?);
             } else if words.take("BLOCK") {
-                words.once(&mut block, |words| {
-                    let timeout_millis = words.unsigned(BAD_TIMEOUT)?;
-                    Ok(Block { timeout_millis, count_min: count(words)? })
-                })?;
+                let timeout_millis = words.unsigned(BAD_TIMEOUT)?;
+                block = Some(Block { timeout_millis, count_min: count(words)? });
             } else {
                 return Err(words.unknown());
             }

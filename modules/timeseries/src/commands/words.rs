@@ -15,6 +15,7 @@ request_refusals! {
     BAD_TO = "wrong toTimestamp";
 }
 
+#[derive(Clone)]
 pub(super) struct Words<'a> {
     args: Command<'a>,
     next: usize,
@@ -44,21 +45,15 @@ impl<'a> Words<'a> {
         self.args.from(self.next)
     }
 
-    /// Parses the value of the option whose keyword was just taken. It may be repeated only with the
-    /// same value. Redis goes by the first one.
-    pub(super) fn once<T: PartialEq>(
-        &mut self,
-        option: &mut Option<T>,
-        parse: impl FnOnce(&mut Self) -> Result<T>,
-    ) -> Result<()> {
-        let keyword = self.args.at(self.next - 1);
-        let value = parse(self)?;
-        if option.as_ref().is_some_and(|first| *first != value) && !self.is_replayed() {
-            let keyword = shown(keyword);
-            return Err(Refusal::Text(format!("ERR TSDB: conflicting values of {keyword}").into()));
-        }
-        option.get_or_insert(value);
-        Ok(())
+    /// How many words are not taken yet.
+    pub(super) fn left(&self) -> usize {
+        self.args.len().saturating_sub(self.next)
+    }
+
+    /// The same words from each position on that is not taken yet.
+    pub(super) fn suffixes(&self) -> impl DoubleEndedIterator<Item = Self> + use<'a> {
+        let words = self.clone();
+        (self.next..self.args.len()).map(move |next| Self { next, ..words.clone() })
     }
 
     #[inline]

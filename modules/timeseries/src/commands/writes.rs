@@ -22,7 +22,11 @@ pub(super) async fn create(call: &mut Call<'_>) -> Outcome {
 }
 
 pub(super) async fn alter(call: &mut Call<'_>) -> Outcome {
-    let options = options(&mut Words::of_write(call), |_| Ok(false))?;
+    let mut options = options(&mut Words::of_write(call), |_| Ok(false))?;
+    if call.frontend.is_replaying() {
+        // Redis has ignored it.
+        options.encoding = None;
+    }
     write::alter(&mut call.db, call.args.at(1), &options).await?;
     call.reply.ok();
     Ok(())
@@ -42,7 +46,7 @@ pub(super) fn add(mut words: Words<'_>) -> Result<Request> {
     let options = options(&mut words, |words| {
         let is_next = words.take("ON_DUPLICATE");
         if is_next {
-            words.once(&mut on_duplicate, policy)?;
+            on_duplicate = Some(policy(words)?);
         }
         Ok(is_next)
     })?;
@@ -55,11 +59,10 @@ pub(super) fn increment(mut words: Words<'_>, is_decrement: bool) -> Result<Requ
     let options = options(&mut words, |words| {
         let is_next = words.take("TIMESTAMP");
         if is_next {
-            words.once(&mut timestamp, Words::timestamp)?;
+            timestamp = words.timestamp()?;
         }
         Ok(is_next)
     })?;
-    let timestamp = timestamp.flatten();
     let change = match is_decrement {
         true => Change::Decrement { timestamp, subtrahend: amount },
         false => Change::Increment { timestamp, addend: amount },

@@ -156,6 +156,20 @@ fn an_increment_without_a_time_gets_the_present() {
     check(sent, &[("TS.DEL old 1000000 +", "1"), ("TS.DEL new 1000000 +", "1")]);
 }
 
+#[cfg(feature = "timeseries")]
+#[test]
+fn the_options_of_a_series_are_read_as_redis_has_read_them() {
+    let sent = "TS.CREATE s UNKNOWN DUPLICATE_POLICY max DUPLICATE_POLICY min LABELS a b a c
+        TS.ADD s 1 1 RETENTION never
+        TS.ADD s 1 5
+        TS.INCRBY s 1 TIMESTAMP 20 TIMESTAMP 30
+        TS.ALTER s ENCODING UNCOMPRESSED
+        TS.ADD t 1 1 LABELS a RETENTION 5 x
+        TS.ADD t 9 1";
+    let series = ("TS.MRANGE - + WITHLABELS FILTER a=b", "s a b 1 5 20 6");
+    check(sent, &[series, ("TS.RANGE t - +", "9 1")]);
+}
+
 #[test]
 fn clients_cannot_use_these_forms_and_malformed_ones_are_named() {
     let server = TestServer::on("memory:");

@@ -31,7 +31,9 @@ pub(crate) struct Request {
 }
 
 /// The labels in the reply.
+#[derive(Default)]
 pub(super) enum Shown {
+    #[default]
     None,
     All,
     Selected(Vec<Vec<u8>>),
@@ -49,10 +51,9 @@ pub(super) enum Form {
 
 /// The options that TS.MGET and TS.MRANGE share.
 #[derive(Default)]
-struct Common<'a> {
-    expressions: Option<Vec<&'a [u8]>>,
-    has_all_labels: bool,
-    selected: Option<Vec<&'a [u8]>>,
+struct Common {
+    filter: Option<Filter>,
+    shown: Shown,
 }
 
 impl Request {
@@ -98,7 +99,7 @@ impl Request {
             if words.take("EXCLUDEEMPTY") {
                 excludes_empty = true;
             } else if words.take("GROUPBY") {
-                words.once(&mut grouping, |words| Ok((words.word()?.to_vec(), reducer(words)?)))?;
+                grouping = Some((words.word()?.to_vec(), reducer(&mut words)?));
             } else if !common.take_option(&mut words)? {
                 range.take_option(&mut words)?;
             }
@@ -122,17 +123,21 @@ impl Request {
     }
 }
 
-impl<'a> Common<'a> {
+impl Common {
     /// Returns whether the next option is one of these.
-    fn take_option(&mut self, words: &mut Words<'a>) -> Result<bool> {
-        let list =
-            |words: &mut Words<'a>| Ok(words.until(&[&KEYWORDS[..], &OWN_KEYWORDS].concat()));
+    fn take_option(&mut self, words: &mut Words<'_>) -> Result<bool> {
+        let keywords = || [&KEYWORDS[..], &OWN_KEYWORDS].concat();
         if words.take("FILTER") {
-            words.once(&mut self.expressions, list)?;
+            self.filter = Some(Filter::parse(words.until(&keywords()))?);
         } else if words.take("WITHLABELS") {
-            self.has_all_labels = true;
+            require(!matches!(self.shown, Shown::Selected(_)), BOTH_LABELS)?;
+            self.shown = Shown::All;
         } else if words.take("SELECTED_LABELS") {
-            words.once(&mut self.selected, list)?;
+            require(!matches!(self.shown, Shown::All), BOTH_LABELS)?;
+            let names = words.until(&keywords());
+            require(!names.is_empty(), NO_SELECTED)?;
+            require(names.len() <= SELECTED_MAX, MANY_SELECTED)?;
+            self.shown = Shown::Selected(names.into_iter().map(<[u8]>::to_vec).collect());
         } else {
             return Ok(false);
         }
@@ -140,17 +145,7 @@ impl<'a> Common<'a> {
     }
 
     fn into_request(self, form: Form) -> Result<Request> {
-        let shown = match self.selected {
-            Some(names) => {
-                require(!self.has_all_labels, BOTH_LABELS)?;
-                require(!names.is_empty(), NO_SELECTED)?;
-                require(names.len() <= SELECTED_MAX, MANY_SELECTED)?;
-                Shown::Selected(names.into_iter().map(<[u8]>::to_vec).collect())
-            }
-            None if self.has_all_labels => Shown::All,
-            None => Shown::None,
-        };
-        Ok(Request { filter: Filter::parse(self.expressions.ok_or(NO_FILTER)?)?, shown, form })
+        Ok(Request { filter: self.filter.ok_or(NO_FILTER)?, shown: self.shown, form })
     }
 }
 

@@ -128,7 +128,7 @@ fn take_labels(payload: &mut PayloadReader<'_>) -> Result<Labels> {
     for _ in 0..count {
         pairs.push((payload.bytes()?, payload.bytes()?));
     }
-    Labels::new(pairs)
+    Labels::of_redis(pairs.iter().map(|(name, value)| (&name[..], &value[..])))
 }
 
 /// Returns the rules, the number of chunks, and the header of the first chunk.
