@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `errors`, `fields`, `sample`, `options`, `labels`, `filter` | the vocabulary |
 //! | `aggregate` | buckets, and what the aggregators make of their samples |
+//! | `defaults` | what the server's parameters give a new series |
 //! | `chunk` | the compression |
 //! | `stored` | a series in the parts of a value |
 //! | `write` | samples, rules and settings |
@@ -19,6 +20,7 @@
 mod aggregate;
 mod chunk;
 mod commands;
+mod defaults;
 mod errors;
 mod fields;
 mod filter;
@@ -54,6 +56,7 @@ pub use self::write::{
 pub fn module() -> Module {
     let mut module = Module::new("timeseries", 80800);
     module.value_type(TimeSeries);
+    defaults::install(&mut module);
     index::install(&mut module);
     commands::declare(&mut module);
     module

@@ -272,7 +272,11 @@ fn series_and_rules_reach_a_replica_a_checkpoint_and_a_restart() {
     client.check("TS.ADD raw 3000 1", ":3000\r\n");
     assert_eq!(shown(&tail.read_value()), "[[2501 1] [3000 1]]");
     client.check("TS.ALTER counts LABELS unit samples", OK);
+    client.check("CONFIG SET ts-retention-policy 9 ts-compaction-policy max:1s:1h", OK);
+    client.check("TS.ADD new 1 1", ":1\r\n");
     client.check("WAIT 1 0", ":1\r\n");
+    let expected = "9 4096 compressed block [] null [[new_MAX_1000 1000 MAX 0]] 0 0";
+    assert_eq!(settings(reader, "new"), expected);
     check(reader, "TS.MGET FILTER unit=samples", "[[counts [] [2000 502]]]");
     refused(reader, "TS.ADD raw 3001 1", "READONLY");
 
@@ -349,6 +353,72 @@ fn a_label_may_have_the_name_of_an_option_and_the_last_of_two_options_counts() {
     check(client, "TS.MGET FILTER a=b FILTER RETENTION=6", "[[k [] [3 9]]]");
 }
 
+/// What TS.INFO shows from `retentionTime` on, without the count of chunks.
+fn settings(client: &mut Client, key: &str) -> String {
+    let info = client.ask(&format!("TS.INFO {key}"));
+    let fields = info.array().chunks(2).skip(4).filter(|pair| pair[0].text() != "chunkCount");
+    Vec::from_iter(fields.map(|pair| shown(&pair[1]))).join(" ")
+}
+
+#[test]
+fn the_parameters_give_a_new_series_its_settings() {
+    let server = TestServer::on("memory:");
+    let client = &mut server.client();
+    client.check("TS.CREATE before", OK);
+    let parameters = "CONFIG SET ts-retention-policy 70 ts-duplicate-policy LAST \
+        ts-chunk-size-bytes 128 ts-ignore-max-time-diff 3 ts-ignore-max-val-diff 0.5 \
+        ts-encoding UNCOMPRESSED ts-num-threads 4";
+    client.check(parameters, OK);
+    client.check("TS.CREATE created", OK);
+    client.check("TS.ADD added 1 1 RETENTION 5 DUPLICATE_POLICY max", ":1\r\n");
+    client.check("TS.ALTER before LABELS a b", OK);
+    assert_eq!(settings(client, "created"), "70 128 compressed last [] null [] 3 0.5");
+    assert_eq!(settings(client, "added"), "5 128 compressed max [] null [] 3 0.5");
+    assert_eq!(settings(client, "before"), "0 4096 compressed block [[a b]] null [] 0 0");
+    for wrong in [
+        "ts-chunk-size-bytes 50",
+        "ts-ignore-max-val-diff -1",
+        "ts-ignore-max-val-diff nan",
+        "ts-compaction-policy max:1M",
+        "ts-compaction-policy max:0s:1h",
+        "ts-compaction-policy max:1:1h",
+        "ts-compaction-policy max:1s:1h;median:1s:1h",
+        "ts-compaction-policy max:1s:999999999999d",
+    ] {
+        refused(client, &format!("CONFIG SET {wrong}"), "CONFIG SET failed");
+    }
+}
+
+/// Redis Stack 7.4 gives the destinations these keys, settings and labels.
+#[test]
+fn the_compaction_policy_makes_destinations_with_the_first_sample() {
+    let server = TestServer::on("memory:");
+    let client = &mut server.client();
+    let policy = "sum:1M:1h;std.p:10s:0m:3s;SUM:60s:1d";
+    client.check(&format!("CONFIG SET ts-compaction-policy {policy} ts-encoding uncompressed"), OK);
+    client.check("TS.CREATE plain", OK);
+    refused(client, "TS.INCRBY refused nan", "NaN");
+    client.check("ACL SETUSER meter on nopass ~raw +@all", OK);
+    let meter = &mut server.client();
+    meter.check("AUTH meter any", OK);
+    refused(meter, "TS.ADD raw 1 1", "NOPERM");
+    client.check("DBSIZE", ":1\r\n");
+
+    client.check("TS.ADD raw 1 2 LABELS a b", ":1\r\n");
+    check(client, "TS.MADD raw 2 3 raw 60000 1", "[2 60000]");
+    check(client, "TS.RANGE raw_SUM_60000 - +", "[[0 5]]");
+    check(client, "TS.QUERYINDEX a=b", "[raw raw_STD.P_10000_3000 raw_SUM_60000]");
+    assert_eq!(
+        settings(client, "raw_SUM_60000"),
+        "3600000 4096 uncompressed block [[a b] [aggregation SUM] [time_bucket 60000]] raw [] 0 0"
+    );
+
+    client.check("SET other_SUM_60000 taken", OK);
+    assert_eq!(eval(client, "return redis.call('ts.incrby', 'other', 1, 'timestamp', 7)"), "7");
+    assert_eq!(described(client, "other", "rules"), "[[other_STD.P_10000_3000 10000 STD.P 3000]]");
+    client.check("GET other_SUM_60000", "$5\r\ntaken\r\n");
+}
+
 #[test]
 fn the_options_of_a_read_apply_in_every_order() {
     let server = TestServer::on("memory:");
@@ -408,6 +478,9 @@ fn each_aggregator_and_reducer_computes_what_its_name_says() {
     ] {
         let range = format!("TS.RANGE k - + COUNT 2 AGGREGATION {name} 10 EMPTY");
         check(client, &range, &format!("[[0 {full}] [10 {empty}]]"));
+        client.check(&format!("CONFIG SET ts-compaction-policy {name}:10m:0m"), OK);
+        client.ask(&format!("TS.ADD {name} 0 1"));
+        client.check(&format!("EXISTS {name}_{}_10", name.to_uppercase()), ":1\r\n");
         if !["first", "last", "twa"].contains(&name) {
             let groups = format!("TS.MRANGE - + FILTER a=b GROUPBY a REDUCE {name}");
             check(client, &groups, &format!("[[a=b [] [[0 {full}]]]]"));

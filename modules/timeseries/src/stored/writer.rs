@@ -44,9 +44,12 @@ impl<'c> Writer<'c> {
     }
 
     /// Makes a series of an empty value.
-    pub(crate) async fn create(value: ValueWriter<'c>, options: &Options) -> Result<Self> {
-        let mut writer =
-            Self { value, state: State::new(options.applied_to(Settings::default())?) };
+    pub(crate) async fn create(
+        value: ValueWriter<'c>,
+        defaults: Settings,
+        options: &Options,
+    ) -> Result<Self> {
+        let mut writer = Self { value, state: State::new(options.applied_to(defaults)?) };
         writer.set_labels(options.labels.as_ref()).await?;
         Ok(writer)
     }

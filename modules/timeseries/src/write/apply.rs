@@ -4,7 +4,7 @@
 //! |---|---|
 //! | changes a few bytes of the state | one edit of the engine |
 //! | changes no destination | the lock of its key |
-//! | may change a destination | a transaction over the key and all its destinations |
+//! | may change a destination, or make one | a transaction over the key and all its destinations |
 
 use std::collections::BTreeSet;
 
@@ -12,10 +12,12 @@ use ferrokit_module::types::StateEdit;
 use ferrokit_module::{Db, Refusal, Result};
 
 use super::change::{Step, Write};
+use super::compactions::Compactions;
 use super::downsample::{Downsampled, Performance};
 use super::in_place;
-use crate::options::DuplicatePolicy;
-use crate::stored::{TimeSeries, Writer, is_in_force, peek_state};
+use crate::defaults::Defaults;
+use crate::options::{DuplicatePolicy, Options};
+use crate::stored::{Links, TimeSeries, Writer, is_in_force, peek_state};
 
 /// Decides whether a write may change the destination of a rule, which its caller has not named.
 /// It gets the keys of the source and the destination. An error refuses the write. `false` ends the rule.
@@ -83,7 +85,7 @@ async fn transact(
     'attempt: loop {
         if needs_destinations && !is_all_locked {
             for write in writes {
-                locked.extend(destinations_of(db, write.key).await?);
+                locked.extend(destinations_of(db, *write).await?);
                 db.store().pause().await;
             }
         }
@@ -115,9 +117,14 @@ async fn transact(
     }
 }
 
-async fn destinations_of(db: &mut Db<'_>, key: &[u8]) -> Result<Vec<Vec<u8>>> {
-    let rules = peek_state(db, key).await?.map(|state| state.links.rules).unwrap_or_default();
-    Ok(rules.into_iter().map(|rule| rule.destination.key).collect())
+async fn destinations_of(db: &mut Db<'_>, write: Write<'_>) -> Result<Vec<Vec<u8>>> {
+    Ok(match peek_state(db, write.key).await? {
+        Some(state) => state.links.rules.into_iter().map(|rule| rule.destination.key).collect(),
+        None if write.if_absent.is_some() => {
+            Defaults::of(db.store()).compactions.iter().map(|it| it.key_for(write.key)).collect()
+        }
+        None => Vec::new(),
+    })
 }
 
 /// `None` if the write needs a destination that is not `locked`.
@@ -131,6 +138,9 @@ async fn apply_inside(
         return Ok(Some(result));
     }
     let rules = peek_state(db, write.key).await?.map(|state| state.links.rules);
+    if let (None, Some(options)) = (&rules, write.if_absent) {
+        return Box::pin(create_with_compactions(db, write, options, locked, admit)).await;
+    }
     let mut in_force = Vec::new();
     for rule in rules.unwrap_or_default() {
         let destination = rule.destination;
@@ -144,14 +154,36 @@ async fn apply_inside(
     attempt(db, write, Destinations::InForce(&in_force)).await
 }
 
+/// `None` if a destination is not `locked`.
+async fn create_with_compactions(
+    db: &mut Db<'_>,
+    write: Write<'_>,
+    options: &Options,
+    locked: Option<&BTreeSet<Vec<u8>>>,
+    admit: &impl Admit,
+) -> Result<Option<u64>> {
+    let defaults = Defaults::of(db.store());
+    let mut keys = defaults.compactions.iter().map(|it| it.key_for(write.key));
+    if locked.is_some_and(|locked| !keys.all(|key| locked.contains(&key))) {
+        return Ok(None);
+    }
+    let compactions = Compactions::plan(db, write.key, options, &defaults, admit).await?;
+    let result = attempt(db, write, Destinations::New(&compactions.links)).await?;
+    let created = compactions.create_destinations(db, write.key).await;
+    created.inspect_err(|failure| db.spoil_transaction(failure))?;
+    Ok(result)
+}
+
 #[derive(Clone, Copy)]
 enum Destinations<'a> {
     Unchecked,
     /// The ids of the rules whose destinations are locked and agree. The other rules end.
     InForce(&'a [u64]),
+    /// The rules of a new series. Its first sample closes no bucket, so they need no destinations yet.
+    New(&'a Links),
 }
 
-/// `None` if the write may change a destination that is unchecked. Nothing is written then.
+/// `None` if the write may change or make a destination that is unchecked. Nothing is written then.
 async fn attempt(
     db: &mut Db<'_>,
     write: Write<'_>,
@@ -162,7 +194,13 @@ async fn attempt(
     // For the applier of a replica, `now` is 0. Redis passes TS.INCRBY on without its time.
     let now = if store.is_replica() { store.env().clock.now().0 } else { value.now().0 };
     let mut writer = match write.if_absent {
-        Some(options) if !value.exists() => Writer::create(value, options).await?,
+        Some(options) if !value.exists() => {
+            let defaults = Defaults::of(store);
+            if !defaults.compactions.is_empty() && matches!(destinations, Destinations::Unchecked) {
+                return Ok(None);
+            }
+            Writer::create(value, defaults.settings, options).await?
+        }
         _ => Writer::open(value)?,
     };
     let state = &mut writer.state;
@@ -171,6 +209,7 @@ async fn attempt(
         Destinations::InForce(ids) => {
             state.links.rules.retain(|it| ids.contains(&it.destination.id))
         }
+        Destinations::New(links) => state.links = links.clone(),
         Destinations::Unchecked => {
             if state.links.rules.iter().any(|rule| step.may_reach(rule, &state.header)) {
                 return Ok(None);

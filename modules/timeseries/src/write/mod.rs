@@ -2,6 +2,7 @@
 
 mod apply;
 mod change;
+mod compactions;
 mod downsample;
 mod in_place;
 mod rules;
@@ -11,6 +12,7 @@ use ferrokit_module::{Db, Result};
 pub use self::apply::{Admit, any_key, apply, apply_all};
 pub use self::change::{Change, Write};
 pub use self::rules::{create_rule, delete_rule};
+use crate::defaults::Defaults;
 use crate::errors::{FIXED_ENCODING, KEY_EXISTS, require};
 use crate::options::Options;
 use crate::stored::{TimeSeries, Writer};
@@ -20,9 +22,10 @@ use crate::stored::{TimeSeries, Writer};
 /// # Errors
 /// The key exists; an option is out of range; `WRONG_TYPE`; the engine's errors.
 pub async fn create(db: &mut Db<'_>, key: &[u8], options: &Options) -> Result<()> {
+    let defaults = Defaults::of(db.store()).settings;
     let value = db.write_value::<TimeSeries>(key).await?;
     require(!value.exists(), KEY_EXISTS)?;
-    Writer::create(value, options).await?.commit("ts.create").await
+    Writer::create(value, defaults, options).await?.commit("ts.create").await
 }
 
 /// TS.ALTER: changes the settings or the labels of a series.

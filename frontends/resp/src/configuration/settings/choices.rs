@@ -81,6 +81,20 @@ alternatives! {
         Hostname = "hostname",
         Unknown = "unknown-endpoint",
     }
+    /// `ts-duplicate-policy`.
+    DuplicatePolicy {
+        Block = "block",
+        First = "first",
+        Last = "last",
+        Min = "min",
+        Max = "max",
+        Sum = "sum",
+    }
+    /// `ts-encoding`.
+    SampleEncoding {
+        Compressed = "compressed",
+        Uncompressed = "uncompressed",
+    }
     /// `log-format`.
     LogFormat {
         Text = "text",

@@ -40,6 +40,7 @@ mod search;
 pub(crate) mod shutdown_flags;
 pub(crate) mod slot_metrics;
 mod stand_ins;
+mod timeseries;
 pub(crate) mod traces;
 pub(crate) mod units;
 pub(crate) mod unsupported;

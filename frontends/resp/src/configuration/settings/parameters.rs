@@ -6,8 +6,8 @@ use ferrokit_redis::{EncodingLimit, EvictionPolicy};
 
 use super::change::{Change, Subsystem};
 use super::choices::{
-    Access, ChannelDefault, ClientAuth, Compressing, EndpointType, Io, LogFormat, LogLevel,
-    Supervised,
+    Access, ChannelDefault, ClientAuth, Compressing, DuplicatePolicy, EndpointType, Io, LogFormat,
+    LogLevel, SampleEncoding, Supervised,
 };
 use super::cluster::{self, Secrets, Seeds};
 use super::list::{Bind, KeyEvents, List, Percentiles, SavePoints};
@@ -386,6 +386,24 @@ settings! {
     "cf-expansion-factor" Change::Applied(Subsystem::Modules), cf_expansion_factor: Number = Number::new(1, 0, 32_768);
     /// The most sub-filters of a cuckoo filter.
     "cf-max-expansions" Change::Applied(Subsystem::Modules), cf_max_expansions: Number = Number::new(32, 1, 65_535);
+
+    /// The `RETENTION` of a time series whose first command names none.
+    "ts-retention-policy" Change::Applied(Subsystem::Modules), ts_retention_policy: Number = Number::new(0, 0, EVER);
+    /// The `DUPLICATE_POLICY` of such a series.
+    "ts-duplicate-policy" Change::Applied(Subsystem::Modules), ts_duplicate_policy: Choice<DuplicatePolicy> = Choice::new(0);
+    /// Its `CHUNK_SIZE`.
+    "ts-chunk-size-bytes" Change::Applied(Subsystem::Modules), ts_chunk_size_bytes: Text =
+        Text::checked("4096", "N", super::timeseries::check_chunk_size);
+    /// The milliseconds of its `IGNORE`.
+    "ts-ignore-max-time-diff" Change::Applied(Subsystem::Modules), ts_ignore_max_time_diff: Number = Number::new(0, 0, EVER);
+    /// The difference of values of its `IGNORE`.
+    "ts-ignore-max-val-diff" Change::Applied(Subsystem::Modules), ts_ignore_max_val_diff: Text =
+        Text::checked("0", "NUMBER", super::timeseries::check_value_difference);
+    /// The rules of a time series that is made by its first sample, such as `max:1M:1h;avg:1d:0m`.
+    "ts-compaction-policy" Change::Applied(Subsystem::Modules), ts_compaction_policy: Text =
+        Text::checked("", "RULES", super::timeseries::check_compaction_policy);
+    /// The `ENCODING` of the destinations of those rules.
+    "ts-encoding" Change::Applied(Subsystem::Modules), ts_encoding: Choice<SampleEncoding> = Choice::new(0);
 
     /// Milliseconds after which a search ends, unless it has a TIMEOUT of its own; 0: never.
     "search-timeout" Change::Applied(Subsystem::Modules), search_timeout: Number = Number::new(500, 0, INT);

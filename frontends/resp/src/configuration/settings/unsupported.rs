@@ -213,6 +213,7 @@ pub(super) static UNSUPPORTED: &[Unsupported] = &[
             "min-string-size-avoid-copy-reply",
             "min-string-size-avoid-copy-reply-threaded",
             "lazyexpire-nested-arbitrary-keys",
+            "ts-num-threads 3",
             "vset-force-single-threaded-execution",
         ],
         why: "work is scheduled by events, not by a timer",
