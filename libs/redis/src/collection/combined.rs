@@ -183,7 +183,10 @@ impl<'c> Collection<'c> {
     #[inline]
     fn may_stay_open(&self) -> bool {
         let limits = self.store().engine().capabilities();
-        let has_moved = self.has_new_id || self.is_relocated || self.has_detached_now;
+        let has_moved = self.has_new_id
+            || self.is_relocated
+            || self.replaced_id.is_some()
+            || self.has_detached_now;
         // Only the commit finds that a sorted set has nothing but detached members.
         let may_be_empty = self.is_empty() || self.has_detached() && self.kind == Type::SortedSet;
         !has_moved

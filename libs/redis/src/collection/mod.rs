@@ -27,6 +27,7 @@ mod pages;
 pub mod read_ahead;
 mod relocation;
 mod resident;
+mod rewriting;
 pub(crate) mod scored;
 pub(crate) mod sections;
 mod table;

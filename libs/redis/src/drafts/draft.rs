@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
+use std::mem::take;
 use std::ops::{Deref, DerefMut, Range};
 
 use ferrokit_engine::{Edit, EditBatch, Splices};
@@ -375,6 +376,24 @@ impl Draft {
         self.indexes.clear();
         self.buffers.clear();
         self.resident = None;
+    }
+
+    /// Moves the head and the pages to another draft, and leaves those of an empty collection.
+    pub(crate) fn take_contents(&mut self) -> Box<Self> {
+        let contents = Self {
+            header: take(&mut self.header),
+            header_len: take(&mut self.header_len),
+            head: take(&mut self.head),
+            numbers: take(&mut self.numbers),
+            buffers: take(&mut self.buffers),
+            used_buffers: take(&mut self.used_buffers),
+            indexes: take(&mut self.indexes),
+            ..Self::default()
+        };
+        self.head.change = Change::Replaced;
+        self.resident = None;
+        self.revision += 1;
+        Box::new(contents)
     }
 
     pub(crate) fn is_changed(&self) -> bool {
