@@ -1,10 +1,17 @@
 //! An array as a ring buffer. Its newest element lies before the cursor, and the older ones precede
 //! that, going on from index 0 to the last element.
 
+use std::ops::{ControlFlow, Range};
+
 use ferrokit_protocol::refusal::Result;
 
 use super::{Indexes, elements};
-use crate::collection::Collection;
+use crate::collection::sections::TREE;
+use crate::collection::{ADDED_AT_ONCE, Collection};
+use crate::layout::element::Element;
+
+/// A resize copies no further value while it holds so many bytes of them.
+const COPIED_BYTES_MAX: usize = 64 << 10;
 
 /// Returns the indexes of the `count` newest slots, the newest first. The ring may wrap once.
 pub(super) async fn newest(array: &mut Collection<'_>, count: usize) -> Result<Vec<Indexes>> {
@@ -39,28 +46,16 @@ pub(super) async fn resize(array: &mut Collection<'_>, size: u64) -> Result<u64>
     let kept_max = size.min(len);
     let behind_newest = cursor.checked_sub(1).map_or(len, |newest| newest % len + 1);
     let newer = run_before(array, behind_newest, kept_max).await?;
-    let older = match newer == behind_newest {
-        true => run_before(array, len, kept_max - newer).await?,
-        false => 0,
+    let older = match newer.len() as u64 == behind_newest {
+        true => run_before(array, len, kept_max - behind_newest).await?,
+        false => 0..0,
     };
-    let newer_start = behind_newest - newer;
-    let older_start = len - older;
-    if newer_start > 0 {
-        elements::remove_range(array, 0..=newer_start - 1).await?;
-    }
-    if behind_newest < older_start {
-        elements::remove_range(array, behind_newest..=older_start - 1).await?;
-    }
-    // The older part waits behind the places that both parts will have.
-    let kept = newer + older;
-    shift(array, older_start, kept, older).await?;
-    shift(array, newer_start, older, newer).await?;
-    shift(array, kept, 0, older).await?;
-    Ok(kept)
+    Box::pin(keep_only(array, [older, newer])).await?;
+    Ok(elements::count(array) as u64)
 }
 
-/// Counts the elements without a gap that lie right before an index, up to `count_max`.
-async fn run_before(array: &mut Collection<'_>, end: u64, count_max: u64) -> Result<u64> {
+/// Returns the ranks of up to `count_max` elements without a gap that lie right before an index.
+async fn run_before(array: &mut Collection<'_>, end: u64, count_max: u64) -> Result<Range<usize>> {
     let end_rank = elements::ranks(array, end..=u64::MAX).await?.start;
     let mut known = 0;
     let mut possible = count_max.min(end_rank as u64);
@@ -72,25 +67,35 @@ async fn run_before(array: &mut Collection<'_>, end: u64, count_max: u64) -> Res
             possible = tried - 1;
         }
     }
-    Ok(known)
+    Ok(end_rank - known as usize..end_rank)
 }
 
-/// Moves `count` adjacent elements to indexes that no other element has.
-async fn shift(array: &mut Collection<'_>, from: u64, to: u64, count: u64) -> Result<()> {
-    if from == to {
-        return Ok(());
-    }
-    let mut value = Vec::new();
-    for done in 0..count {
-        let offset = if to < from { done } else { count - 1 - done };
-        let Some(found) = elements::get(array, from + offset).await? else {
-            return Err(array.damaged());
-        };
-        found.clone_into(&mut value);
-        elements::remove(array, from + offset).await?;
-        elements::put(array, to + offset, &value).await?;
-        array.bound_memory().await?;
-        array.pace(done as usize).await;
+/// Rewrites an array with the elements that have these ranks. Their indexes then count from 0.
+async fn keep_only(array: &mut Collection<'_>, parts: [Range<usize>; 2]) -> Result<()> {
+    let mut former = array.begin_rewrite();
+    for mut ranks in parts {
+        while !ranks.is_empty() {
+            let mut bytes = Vec::new();
+            let mut places = Vec::new();
+            let mut copy = |element: Element<'_>| {
+                places.push(bytes.len()..bytes.len() + element.value.len());
+                bytes.extend_from_slice(element.value);
+                match places.len() < ADDED_AT_ONCE && bytes.len() < COPIED_BYTES_MAX {
+                    true => ControlFlow::Continue(()),
+                    false => ControlFlow::Break(()),
+                }
+            };
+            array.visit_former(&mut former, TREE, ranks.clone(), &mut copy).await?;
+            if places.is_empty() {
+                return Err(array.damaged());
+            }
+            ranks.start += places.len();
+            let values = places.into_iter().map(|place| &bytes[place]);
+            let moved: Vec<_> = (elements::count(array) as u64..).zip(values).collect();
+            elements::append(array, &moved).await?;
+            array.write_ahead().await?;
+            array.store().pause().await;
+        }
     }
     Ok(())
 }

@@ -13,6 +13,7 @@ mod long_elements;
 mod module_values;
 mod paged_strings;
 mod resident_pages;
+mod rings;
 mod shared_drafts;
 mod space;
 mod unlogged;

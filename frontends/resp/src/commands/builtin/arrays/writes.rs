@@ -58,7 +58,9 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Stores values in a ring buffer, in place of the oldest ones.")
         .arguments("key:key size:integer value:string...")
-        .complexity("O(log N) for each value, and for each element that another size moves")
+        .complexity(
+            "O(log N) for each value. Another size takes O(M) for the M elements that stay.",
+        )
         .since("8.8.0");
     group
         .command("arseek", Exactly(3), seek)
