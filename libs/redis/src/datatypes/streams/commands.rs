@@ -148,6 +148,9 @@ impl Db<'_> {
         if entries_added.is_some_and(|added| added < len as u64) {
             return Err(too_small("entries_added", "the target stream length"));
         }
+        if last_id < state.last_id {
+            queue::remove_bookmarks(&mut stream).await?;
+        }
         state.last_id = last_id;
         state.entries_added = entries_added.unwrap_or(state.entries_added);
         state.max_deleted_id =
@@ -391,8 +394,7 @@ impl Db<'_> {
             stream.pace(done).await;
         }
         found.owner.clear(&mut stream).await?;
-        let queued = queue::ranks(&mut stream, found.owner).await?;
-        PENDING.remove_range(&mut stream, queued).await?;
+        queue::clear(&mut stream, found.owner).await?;
         DIRECTORY.remove(&mut stream, &Owner::STREAM.key(group)).await?;
         commit(&mut stream, "xgroup-destroy").await?;
         Ok(true)

@@ -8,8 +8,9 @@ use super::directory::{Consumer, ELEMENTS_PER_SEARCH, Group, Owner};
 use super::entries::{self, StreamEntry};
 use super::idempotence::ProducerInfo;
 use super::pending::{self, Delivery, PendingEntry, PendingFilter};
+use super::queue::{self, Lane};
 use super::state::State;
-use super::{DIRECTORY, PENDING, queue};
+use super::{DIRECTORY, PENDING};
 use crate::collection::{Collection, Deque, End};
 use crate::layout::stream_id::StreamId;
 
@@ -140,7 +141,7 @@ pub(super) async fn report(
     let mut released_counts = Vec::new();
     if full.is_some() {
         for (_, group) in Group::all(stream).await? {
-            released_counts.push(queue::released_ranks(stream, group.owner).await?.len());
+            released_counts.push(queue::ranks(stream, group.owner, Lane::Released).await?.len());
             stream.pace(released_counts.len()).await;
         }
     }

@@ -6,7 +6,7 @@
 //! | 3 | a note with ids and counters, which keeps an empty stream in existence | `state`, `extras` |
 //! | 4 | a tree of the groups and their consumers | `directory` |
 //! | 5 | a tree of the pending entries, by group and by consumer | `pending` |
-//! | 5 | in the same tree: their order for claims, and the messages of producers | `queue`, `idempotence` |
+//! | 5 | in the same tree: their order for claims, and the messages of producers | `queue`, `due`, `idempotence` |
 //!
 //! Every method fails with `WRONG_TYPE` for a key of another type, and with the engine's errors.
 //! Times are Unix milliseconds.
@@ -15,6 +15,7 @@ mod claim;
 mod commands;
 mod contents;
 mod directory;
+mod due;
 mod entries;
 mod extras;
 mod groups;

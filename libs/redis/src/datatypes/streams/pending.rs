@@ -16,8 +16,9 @@ use std::sync::Arc;
 use ferrokit_primitives::leb128;
 use ferrokit_protocol::refusal::Result;
 
+use super::PENDING;
 use super::directory::{Consumer, ELEMENTS_PER_SEARCH, Owner, collect, encode};
-use super::{PENDING, queue};
+use super::queue::{self, Lane};
 use crate::collection::Collection;
 use crate::layout::stream_id::StreamId;
 
@@ -281,7 +282,7 @@ pub(super) async fn deliveries(
 /// Returns the released entries of a group, in the order of their release.
 pub(super) async fn released(stream: &mut Collection<'_>, group: Owner) -> Result<Vec<Delivery>> {
     let mut all = Vec::new();
-    for rank in queue::released_ranks(stream, group).await? {
+    for rank in queue::ranks(stream, group, Lane::Released).await? {
         all.push(queue::at(stream, group, rank).await?.delivery);
         stream.pace(all.len()).await;
     }

@@ -4,10 +4,10 @@ use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
 use super::directory::{Consumer, Group};
+use super::due;
 use super::entries::{self, EntryRef};
 use super::groups::ConsumerName;
 use super::pending::{Cursor, Delivery, Pending};
-use super::queue;
 use super::state::State;
 use crate::collection::{Collection, Deque, End};
 use crate::layout::stream_id::StreamId;
@@ -108,26 +108,14 @@ pub(super) async fn deliver_idle(
     (read, idle_ms_min): (GroupRead<'_>, u64),
     visit: &mut VisitClaimingRead<'_>,
 ) -> Result<(usize, Option<u64>)> {
-    queue::include_all(stream).await?;
-    let now = stream.timestamp().0;
-    let mut next_claim_at = None;
-    let mut found = Vec::new();
-    for rank in queue::ranks(stream, group.owner).await? {
-        let old = queue::at(stream, group.owner, rank).await?;
-        if found.len() == read.count || old.delivery.idle_ms(now) < idle_ms_min {
-            next_claim_at = Some(old.delivery.delivered_at.saturating_add(idle_ms_min));
-            break;
-        }
-        // As in Redis, an entry that is deleted from the stream stays pending.
-        found.extend(entries::find(stream, old.delivery.id).await?.map(|ranks| (old, ranks)));
-        stream.pace(rank).await;
-    }
-    let claimed = found.len();
+    let due = due::find(stream, group.owner, read.count, idle_ms_min).await?;
+    let claimed = due.entries.len();
     if claimed == 0 {
-        return Ok((0, next_claim_at));
+        return Ok((0, due.next_at));
     }
     let consumer = Consumer::seen_now(stream, group.owner, read.name.consumer).await?;
-    for (done, (old, ranks)) in found.into_iter().enumerate() {
+    let now = consumer.seen_at;
+    for (done, (old, ranks)) in due.entries.into_iter().enumerate() {
         let Delivery { id, count, .. } = old.delivery;
         let idleness = Idleness { idle_ms: old.delivery.idle_ms(now), deliveries: count };
         let mut pass = |entry: EntryRef<'_>| visit(ReadItem::Entry(entry), Some(idleness));
@@ -138,7 +126,7 @@ pub(super) async fn deliver_idle(
     }
     let consumer = Consumer { active_at: Some(consumer.seen_at), ..consumer };
     consumer.save(stream, group.owner, read.name.consumer).await?;
-    Ok((claimed, next_claim_at))
+    Ok((claimed, due.next_at))
 }
 
 pub(super) async fn deliver_new(

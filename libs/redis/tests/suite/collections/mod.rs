@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod arrays_and_queues;
+mod bookmarks;
 mod crashes;
 mod field_expiry;
 mod format;
