@@ -43,6 +43,9 @@ pub use slot::{SLOTS, Slot, SlotSet, slot_of};
 /// The versions of the protocol that this release speaks. A release keeps that of the one before.
 pub const PROTOCOLS: RangeInclusive<u32> = 1..=1;
 
+/// No node has this number.
+const NO_NODE: NodeId = 0;
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

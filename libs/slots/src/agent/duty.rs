@@ -8,10 +8,12 @@ use super::Agent;
 use super::state::HOLD_TIME;
 use crate::wire::request::Order;
 use crate::wire::{Shard, Succession};
-use crate::{Duty, MapError, View, lock, refuse};
+use crate::{Duty, MapError, NO_NODE, View, lock, refuse};
 
 /// A successor that has not caught up by then does not take over. Commands have waited meanwhile.
 const CATCH_UP_TIME: Duration = HOLD_TIME.saturating_sub(Duration::from_secs(1));
+/// How long a replica that has left its shard may take to stop following.
+const DETACHING_TIME: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 impl Agent {
@@ -30,6 +32,25 @@ impl Agent {
             return self.order(Order::Prevail(true)).await;
         }
         self.order(Order::Succeed(Succession { id: 0, successor, is_forced })).await
+    }
+
+    /// Makes this replica a primary without slots, and deletes its copy. A primary stays as it is.
+    ///
+    /// # Errors
+    /// As [`order`](Self::order) and [`discard`](Self::discard). After the order, a failure leaves
+    /// the copy as stranded keys.
+    pub async fn detach(&self) -> Result<(), MapError> {
+        let shard_of = |view: &View| view.shard().map(|shard| shard.id);
+        let left = shard_of(&self.gate.view());
+        self.order(Order::Replicate(NO_NODE)).await?;
+        // It was a primary, or a failover has made it one meanwhile.
+        if shard_of(&self.gate.view()) == left {
+            return Ok(());
+        }
+        match self.await_view(DETACHING_TIME, |view| view.is_serving).await {
+            Some(view) => self.discard(&view.foreign).await,
+            None => refuse("This server has left its shard, but still has its keys"),
+        }
     }
 
     /// Whether this server has a whole copy of its shard, however old.

@@ -6,7 +6,7 @@ use crate::wire::request::Order;
 use crate::wire::{
     Attempt, Failure, Move, Plan, Recovery, Release, Shard, SlotMap, Source, Succession,
 };
-use crate::{MapError, NodeId, SlotSet, refuse};
+use crate::{MapError, NO_NODE, NodeId, SlotSet, refuse};
 
 /// A recovery skips so many epochs and numbers, to pass those that only lost servers have seen.
 const RECOVERY_GAP: u64 = 1 << 16;
@@ -21,6 +21,7 @@ pub(super) fn apply(map: &mut SlotMap, node: NodeId, order: Order) -> Outcome {
         Order::Report(_) => return refuse("A report is no order"),
         Order::AddSlots(it) => add_slots(map, node, &SlotSet::from_bounds(&it.slot_bounds))?,
         Order::DeleteSlots(it) => delete_slots(map, &SlotSet::from_bounds(&it.slot_bounds))?,
+        Order::Replicate(NO_NODE) => detach(map, node)?,
         Order::Replicate(primary) => replicate(map, node, primary)?,
         Order::Forget(name) => forget(map, node, &name)?,
         Order::Succeed(succession) => succeed(map, succession)?,
@@ -95,13 +96,28 @@ fn replicate(map: &mut SlotMap, node: NodeId, primary: NodeId) -> Outcome {
     if map.shard_led_by(node).is_some_and(|own| map.is_in_use(own)) {
         return refuse("To set a master the node must be empty and without assigned slots.");
     }
-    if map.shard_of(node).is_some_and(|own| own.id != shard) && map.may_have_last_copy(node) {
+    if map.shard_of(node).is_some_and(|own| own.id != shard) {
+        check_may_leave(map, node)?;
+    }
+    map.attach(node, shard);
+    map.shards.entry(shard).and_modify(|shard| shard.release(node));
+    Ok(())
+}
+
+fn detach(map: &mut SlotMap, node: NodeId) -> Outcome {
+    if map.shard_led_by(node).is_none() {
+        check_may_leave(map, node)?;
+        map.give_own_shard(node);
+    }
+    Ok(())
+}
+
+fn check_may_leave(map: &SlotMap, node: NodeId) -> Outcome {
+    if map.may_have_last_copy(node) {
         return refuse(
             "This replica may have the last copy of its shard: start its primary, or send it CLUSTER FAILOVER FORCE",
         );
     }
-    map.attach(node, shard);
-    map.shards.entry(shard).and_modify(|shard| shard.release(node));
     Ok(())
 }
 
