@@ -152,3 +152,27 @@ fn open_member(fixture: &str) {
     member.restart();
     assert_eq!(member.info("cluster_slots_assigned"), "8192");
 }
+
+#[test]
+fn a_replica_of_no_one_is_an_empty_primary_and_can_follow_again() {
+    let members: [Member; 3] = cluster(STEADY);
+    let [low, high, replica] = &members;
+    low.order("SET {b} 1");
+    high.order("MSET {a}1 1 {a}2 2");
+    until("the replica has the key", || dbsize(replica) == 1);
+    assert_error(replica.ask("CLUSTER REPLICATE NO TWO"), "ERR unknown subcommand or wrong");
+    for member in [low, replica, replica] {
+        member.order("CLUSTER REPLICATE NO ONE");
+    }
+    assert_eq!([low, replica].map(dbsize), [1, 0]);
+    assert_eq!(
+        replica.infos(["role", "cluster_known_nodes", "cluster_slots_stranded"]),
+        ["master", "3", "0"]
+    );
+    assert_eq!(replica.ask("GET {b}"), low.moved(LOW.1));
+    low.await_info("connected_slaves", "0");
+
+    replica.order(&format!("CLUSTER REPLICATE {}", high.id()));
+    await_whole(&members);
+    assert_eq!(dbsize(replica), 2);
+}

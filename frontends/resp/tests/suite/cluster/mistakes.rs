@@ -128,8 +128,9 @@ fn no_command_drops_the_last_copy_of_a_shard_in_passing() {
     replica.await_info("cluster_failed_nodes", "1");
     assert_error(primary.ask("CLUSTER FAILOVER FORCE"), "ERR This server has no copy");
     assert_error(primary.ask("CLUSTER RESET"), "ERR That would end a shard");
-    for command in [format!("CLUSTER REPLICATE {}", other.id()), "CLUSTER RESET".to_owned()] {
-        assert_error(replica.ask(&command), "ERR This replica may have the last copy");
+    let replicate = format!("CLUSTER REPLICATE {}", other.id());
+    for command in [&replicate, "CLUSTER REPLICATE NO ONE", "CLUSTER RESET"] {
+        assert_error(replica.ask(command), "ERR This replica may have the last copy");
     }
     assert_eq!(replica.ask("DBSIZE"), Value::Integer(1));
 

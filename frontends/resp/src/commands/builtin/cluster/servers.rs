@@ -69,10 +69,10 @@ pub(super) fn declare(group: &mut Group<'_>) {
         .complexity("O(N) where N is the total number of Cluster nodes")
         .since("7.4.0");
     group
-        .command("cluster|replicate", Exactly(3), replicate)
+        .command("cluster|replicate", AtLeast(3), replicate)
         .flags(DECIDED)
-        .summary("Makes this server a replica of a primary.")
-        .arguments("node-id:string")
+        .summary("Makes this server a replica of a primary, or this replica an empty primary.")
+        .arguments("args(node-id:string|no-one{no=NO one=ONE})")
         .complexity("O(1)")
         .since("3.0.0");
     group
@@ -185,6 +185,15 @@ async fn meet(cx: &mut Context<'_>) -> Outcome {
 }
 
 async fn replicate(cx: &mut Context<'_>) -> Outcome {
+    clustering(cx)?;
+    match cx.args.len() {
+        3 => attach(cx).await,
+        4 if cx.args.is(2, "no") && cx.args.is(3, "one") => detach(cx).await,
+        _ => Err(help::wrong_subcommand(cx, "CLUSTER")),
+    }
+}
+
+async fn attach(cx: &mut Context<'_>) -> Outcome {
     let name = cx.args.at(2);
     with_agent(cx, async |agent| {
         Ok(agent.await_view(LAG_TIME, |it| it.map.named(name).is_some()).await)
@@ -198,14 +207,29 @@ async fn replicate(cx: &mut Context<'_>) -> Outcome {
     decide(cx, Order::Replicate(primary)).await
 }
 
+async fn detach(cx: &mut Context<'_>) -> Outcome {
+    check_not_loading(cx)?;
+    with_agent(cx, async |agent| Box::pin(agent.detach()).await).await?;
+    cx.reply.ok();
+    Ok(())
+}
+
+/// A replica cannot become a primary in the middle of a full sync.
+fn check_not_loading(cx: &Context<'_>) -> Outcome {
+    if cx.services.replication.role.is_loading() {
+        return Err(error("This replica has only a part of a full sync"));
+    }
+    Ok(())
+}
+
 async fn failover(cx: &mut Context<'_>) -> Outcome {
     clustering(cx)?;
     let is_forced = cx.args.is(2, "force") || cx.args.is(2, "takeover");
     if cx.args.len() != 2 + usize::from(is_forced) {
         return Err(Refusal::SYNTAX);
     }
-    if is_forced && cx.services.replication.role.is_loading() {
-        return Err(error("This replica has only a part of a full sync"));
+    if is_forced {
+        check_not_loading(cx)?;
     }
     let has_slots = view(cx)?.shard().is_some_and(|shard| !shard.slot_bounds.is_empty());
     if cx.args.is(2, "force") && has_slots && !clustering(cx)?.agent()?.has_copy().await {
