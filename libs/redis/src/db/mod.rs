@@ -276,7 +276,10 @@ impl<'s> Db<'s> {
     /// Notifies of an event that does not change a key.
     #[inline]
     pub fn notify(&mut self, event: Event, key: &[u8]) {
-        self.notify_about(event, key, Subkeys::new());
+        // Most events have no observer, and should not pay for a call and a list of fields.
+        if self.store.interest().includes(Interest::in_events(event.class)) {
+            self.notify_about(event, key, Subkeys::new());
+        }
     }
 
     /// Like [`notify`](Self::notify), with the fields that the event concerns.

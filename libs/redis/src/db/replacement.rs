@@ -30,8 +30,9 @@ impl Db<'_> {
         if self.store.tells_of_replacements() { self.read_type(key).await } else { Ok(None) }
     }
 
+    /// Like [`replaced_type`](Self::replaced_type), if the caller knows that an observer cares.
     #[cold]
-    fn read_type<'a>(&'a mut self, key: &'a [u8]) -> Boxed<'a, Option<KeyType>> {
+    pub(crate) fn read_type<'a>(&'a mut self, key: &'a [u8]) -> Boxed<'a, Option<KeyType>> {
         Box::pin(async move {
             let mut found = None;
             let mut visit = |parts: Parts<'_>| found = parts.span(Header::SPAN).map(KeyType::of);

@@ -81,7 +81,11 @@ impl Db<'_> {
     ) -> Result<()> {
         let mut scratch = Vec::new();
         let stored = encode_string(value, &mut scratch);
-        let replaced = self.replaced_type(key).await?;
+        // Even a future that is ready at once would cost the most common write some instructions.
+        let replaced = match self.store.tells_of_replacements() {
+            true => self.read_type(key).await?,
+            false => None,
+        };
         self.put_stored(key, stored, expire_at).await?;
         self.notify_replaced(key, replaced, KeyType::STRING);
         self.happened(SET, key);
