@@ -46,8 +46,13 @@ fn header(id: u64, schema: &Schema) -> Vec<u8> {
 }
 
 impl Index {
+    /// A count that rises with each change.
+    pub(crate) fn changes(&self) -> u64 {
+        self.read().changes
+    }
+
     pub(crate) fn unsaved_changes(&self, saved: Option<Saved>) -> u64 {
-        self.read().changes - saved.map_or(0, |saved| saved.changes)
+        self.changes() - saved.map_or(0, |saved| saved.changes)
     }
 
     pub(crate) async fn has_all_keys(&self) -> bool {

@@ -75,7 +75,7 @@ impl Saves {
 
     /// How long the next save waits after the last one. `None` if there is no need for it.
     async fn pause(&mut self, index: &Index, wants_journal: bool) -> Option<Duration> {
-        let changes = index.unsaved_changes(None);
+        let changes = index.changes();
         let is_quiet = std::mem::replace(&mut self.changes, changes) == changes;
         let unsaved = index.unsaved_changes(self.saved);
         let many = MANY_CHANGES.max(index.documents() / MANY_CHANGES_FRACTION);
