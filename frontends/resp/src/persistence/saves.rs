@@ -265,10 +265,14 @@ impl Saves {
         self.state().is_scheduled = true;
     }
 
-    /// Drops the scheduled checkpoint. If there is none, returns the purpose of the running save.
-    pub(crate) fn unschedule(&self) -> std::result::Result<(), Option<Purpose>> {
-        let mut state = self.state();
-        if std::mem::take(&mut state.is_scheduled) { Ok(()) } else { Err(state.running) }
+    /// Drops the scheduled checkpoint, and returns whether there was one.
+    pub(crate) fn unschedule(&self) -> bool {
+        std::mem::take(&mut self.state().is_scheduled)
+    }
+
+    /// The purpose of the running save.
+    pub(crate) fn running(&self) -> Option<Purpose> {
+        self.state().running
     }
 
     /// Begins a save that is scheduled or due. It is called every second.

@@ -48,15 +48,16 @@ impl<'c> Options<'c> {
         while let Some(word) = words.next() {
             let mut value = || words.next().ok_or(Refusal::SYNTAX);
             let is_repeated = match word.to_ascii_lowercase().as_slice() {
-                name @ (b"byint" | b"byfloat") => {
-                    options.is_float = name == b"byfloat";
-                    let delta = value()?;
-                    // As in Redis, a wrong number goes before later mistakes.
-                    match (options.delta.replace(delta), options.is_float) {
-                        (Some(_), _) => true,
-                        (None, true) => float("Increment", delta).map(|_| false)?,
-                        (None, false) => integer("Increment", delta).map(|_| false)?,
-                    }
+                b"byint" | b"byfloat" if options.delta.is_some() => true,
+                // As in Redis, a wrong increment goes before later mistakes.
+                b"byint" => {
+                    integer("Increment", options.delta.insert(value()?))?;
+                    false
+                }
+                b"byfloat" => {
+                    options.is_float = true;
+                    float("Increment", options.delta.insert(value()?))?;
+                    false
                 }
                 b"lbound" => options.lower.replace(value()?).is_some(),
                 b"ubound" => options.upper.replace(value()?).is_some(),

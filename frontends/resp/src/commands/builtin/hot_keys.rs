@@ -7,6 +7,7 @@ use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::Reply;
 use ferrokit_redis::{Refusal, Result};
 use ferrokit_slots::SlotSet;
+use ferrokit_slots::wire::Shard;
 
 use super::cluster::slot_at;
 use super::help;
@@ -86,6 +87,7 @@ fn start(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
+/// Parses an argument from 1 to `max`.
 fn within(cx: &Context<'_>, index: usize, max: usize, refusal: &'static str) -> Result<usize> {
     Some(cx.args.at_least(index, 1, refusal)?).filter(|it| *it <= max).ok_or(Refusal::text(refusal))
 }
@@ -122,8 +124,9 @@ fn parse_metrics(cx: &Context<'_>, collection: &mut Collection) -> Result<usize>
 
 fn parse_options(cx: &Context<'_>, mut next: usize, collection: &mut Collection) -> Outcome {
     while next < cx.args.len() {
-        let value = next + 1;
-        let is = |word: &str| cx.args.is(value - 1, word) && value < cx.args.len();
+        let option = next;
+        let value = option + 1;
+        let is = |word: &str| cx.args.is(option, word) && value < cx.args.len();
         next += 2;
         if is("count") {
             collection.count = within(cx, value, 64, "ERR COUNT must be between 1 and 64")?;
@@ -174,16 +177,14 @@ fn get(cx: &mut Context<'_>) -> Outcome {
     let rankings =
         [("by-cpu-time-us", &collection.by_nanos, 1000), ("by-net-bytes", &collection.by_bytes, 1)];
     let ranking_count = rankings.iter().filter(|(_, ranking, _)| ranking.is_some()).count();
-    let own_slots =
-        cx.services.cluster.as_ref().map(|it| it.gate.view().shard().map(|it| it.slots()));
-    let slots = collection.slots.clone().or(own_slots.map(Option::unwrap_or_default));
+    let slots = collection.slots.clone().unwrap_or_else(|| own_slots(cx));
     let reply = &mut *cx.reply;
     reply.array(1);
     reply.map(3 + totals.len() + ranking_count);
     write_number(reply, b"tracking-active", collection.ended.is_none().into());
     write_number(reply, b"sample-ratio", collection.sample_ratio);
     reply.bulk(b"selected-slots");
-    write_slots(reply, &slots.unwrap_or_else(SlotSet::all));
+    write_slots(reply, &slots);
     totals.into_iter().for_each(|(name, total)| write_number(reply, name.as_bytes(), total));
     for (name, ranking, unit) in rankings {
         let Some(top) = ranking.as_ref().map(|it| it.top(collection.count)) else { continue };
@@ -192,6 +193,13 @@ fn get(cx: &mut Context<'_>) -> Outcome {
         top.into_iter().for_each(|(key, sum)| write_number(reply, key, sum / unit));
     }
     Ok(())
+}
+
+fn own_slots(cx: &Context<'_>) -> SlotSet {
+    match &cx.services.cluster {
+        Some(cluster) => cluster.gate.view().shard().map(Shard::slots).unwrap_or_default(),
+        None => SlotSet::all(),
+    }
 }
 
 /// The figures that the options of a collection call for.

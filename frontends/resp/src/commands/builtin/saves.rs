@@ -110,18 +110,17 @@ fn bg_save(cx: &mut Context<'_>) -> Outcome {
 
 /// An engine cannot stop a checkpoint, so only a save that has not begun is cancelled.
 fn cancel_save(cx: &mut Context<'_>) -> Outcome {
-    match cx.services.persistence.saves().unschedule() {
-        Ok(()) => cx.reply.status("Scheduled background saving cancelled"),
-        Err(Some(Purpose::Save | Purpose::Sync)) => {
-            return Err(Refusal::text("ERR A save that has begun cannot be cancelled"));
-        }
-        Err(Some(Purpose::Rewrite) | None) => {
-            return Err(Refusal::text(
-                "ERR Background saving is currently not in progress or scheduled",
-            ));
-        }
+    let saves = cx.services.persistence.saves();
+    if saves.unschedule() {
+        cx.reply.status("Scheduled background saving cancelled");
+        return Ok(());
     }
-    Ok(())
+    Err(Refusal::text(match saves.running() {
+        Some(Purpose::Save | Purpose::Sync) => "ERR A save that has begun cannot be cancelled",
+        Some(Purpose::Rewrite) | None => {
+            "ERR Background saving is currently not in progress or scheduled"
+        }
+    }))
 }
 
 /// Makes the engine move its log to its tables, so that the log becomes short.

@@ -12,7 +12,7 @@ use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_protocol::OwnedCommand;
 use ferrokit_redis::{Refusal, Result};
-use ferrokit_slots::{SLOTS, Slot, slot_of};
+use ferrokit_slots::{NodeId, SLOTS, Slot, slot_of};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{error, slot_at, view};
@@ -93,8 +93,8 @@ fn take_slot(cx: &Context<'_>) -> Result<(Option<Slot>, OwnedCommand)> {
     Ok((slot, OwnedCommand::from_arguments(others)))
 }
 
-fn fingerprint(node: impl std::fmt::Debug, slots: &RangeInclusive<Slot>) -> u64 {
-    xxh3_64(format!("{node:?} {slots:?}").as_bytes())
+fn fingerprint(node: NodeId, slots: &RangeInclusive<Slot>) -> u64 {
+    xxh3_64(format!("{node} {slots:?}").as_bytes())
 }
 
 fn cursor(fingerprint: u64, slot: Slot, position: u64) -> String {

@@ -99,7 +99,10 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::READ))
         .tips(&["nondeterministic_output"])
         .summary("Lists members and their scores in portions.")
-        .arguments("key:key cursor:integer [pattern:pattern=MATCH] [count:integer=COUNT] [noscores=NOSCORES]")
+        .arguments(
+            "key:key cursor:integer [pattern:pattern=MATCH] [count:integer=COUNT] \
+             [noscores=NOSCORES]",
+        )
         .complexity("O(1) for a step, O(N) for all N members")
         .since("2.8.0");
     group

@@ -104,11 +104,8 @@ async fn list(cx: &mut Context<'_>) -> Outcome {
         cx.reply.array(4);
         cx.reply.stream_id(delivery.id);
         cx.reply.bulk(consumer);
-        cx.reply.integer(if entry.is_released() {
-            -1
-        } else {
-            delivery.idle_ms(now).cast_signed()
-        });
+        let idle_ms = if entry.is_released() { -1 } else { delivery.idle_ms(now).cast_signed() };
+        cx.reply.integer(idle_ms);
         cx.reply.integer(delivery.count.cast_signed());
     }
     Ok(())
