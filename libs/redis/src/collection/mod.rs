@@ -207,6 +207,7 @@ impl<'c> Collection<'c> {
         if self.has_detached() {
             self.settle_detached().await?;
         }
+        self.write_ahead_of_commit().await?;
         self.fit_into_batch().await?;
         if self.has_detached_now {
             self.announce_detached();

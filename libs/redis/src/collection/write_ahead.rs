@@ -43,12 +43,30 @@ impl<'c> Collection<'c> {
 
     /// Moves the changed pages of a new collection to the engine, if it has grown too large to hold.
     pub(crate) async fn write_ahead(&mut self) -> Result<()> {
-        let store = self.db.store;
         let bytes = self.draft.header.paged_bytes();
-        // An optimistic transaction holds no lock that keeps the reclaimer away.
-        if !self.has_new_id || self.db.base.is_some() || store.bytes_to_hold(bytes) == bytes {
-            return Ok(());
+        match self.may_write_ahead() && self.db.store.bytes_to_hold(bytes) < bytes {
+            true => self.move_pages_to_engine().await,
+            false => Ok(()),
         }
+    }
+
+    /// The commit would copy all pages of a new collection without a pause.
+    #[inline]
+    pub(super) async fn write_ahead_of_commit(&mut self) -> Result<()> {
+        match self.may_write_ahead() && self.draft.header.paged_bytes() > HELD_BYTES_MIN {
+            true => Box::pin(self.move_pages_to_engine()).await,
+            false => Ok(()),
+        }
+    }
+
+    /// An optimistic transaction holds no lock that keeps the reclaimer away.
+    #[inline]
+    fn may_write_ahead(&self) -> bool {
+        self.has_new_id && self.db.base.is_none()
+    }
+
+    async fn move_pages_to_engine(&mut self) -> Result<()> {
+        let store = self.db.store;
         if store.is_too_long(self.key) {
             return Err(store.too_long(self.key));
         }

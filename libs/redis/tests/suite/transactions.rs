@@ -244,6 +244,20 @@ fn results_larger_than_memory_are_written_ahead() {
 }
 
 #[test]
+fn a_long_result_that_fits_into_memory_is_not_copied_into_the_transaction() {
+    let case = Case::open("memory:", SimMachine::new(1));
+    case.run(async |db| add(db, b"a", &members(0..7000)).await);
+    let pages = case.pages();
+    let transaction = case.begin(async |db| {
+        db.set_combine_into(SetOperation::Union, &[b"a"], b"to").await.unwrap();
+    });
+    assert!(case.pages() > pages + 500);
+    drop(transaction);
+    case.reclaim();
+    assert_eq!(case.pages(), pages);
+}
+
+#[test]
 fn results_larger_than_memory_are_right() {
     let case = Case::open(HYBRIDLOG, SimMachine::new(1));
     let both: &[&[u8]] = &[b"a", b"b"];
