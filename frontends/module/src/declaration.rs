@@ -230,7 +230,7 @@ impl Declaration {
         let implied = [
             (has(Flags::WRITE), Categories::WRITE),
             (has(Flags::READONLY) && !is_script, Categories::READ),
-            (has(Flags::BLOCKING), Categories::BLOCKING),
+            (has(Flags::BLOCKING) && !has(Flags::BLOCKS_ON_REQUEST), Categories::BLOCKING),
             (has(Flags::ADMIN), Categories::ADMIN | Categories::DANGEROUS),
             (has(Flags::FAST), Categories::FAST),
             (!has(Flags::FAST), Categories::SLOW),
@@ -303,6 +303,14 @@ mod tests {
         let mut declaration = Declaration::new("a", Arity::AtLeast(2));
         assert!(!declaration.keys(Keys::at(1, Access::READ)).may_use_any_key());
         assert!(declaration.keys(Keys::unknown(Access::WRITTEN)).may_use_any_key());
+    }
+
+    #[test]
+    fn a_command_that_blocks_only_on_request_is_not_in_that_category() {
+        let mut declaration = Declaration::new("a", Arity::AtLeast(2));
+        assert!(declaration.flags(Flags::BLOCKING).all_categories().contains(Categories::BLOCKING));
+        declaration.flags(Flags::BLOCKS_ON_REQUEST);
+        assert!(!declaration.all_categories().contains(Categories::BLOCKING));
     }
 
     #[test]

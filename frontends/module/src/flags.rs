@@ -61,6 +61,8 @@ bitflags! {
         /// one round on a busy key can share the lock, the pages and the write. It needs
         /// `LOCKS_ITSELF`.
         const COMBINES = 1 << 23;
+        /// With `BLOCKING`: it waits only if an option asks for that, and is not in `@blocking`.
+        const BLOCKS_ON_REQUEST = 1 << 24;
     }
 
     /// The ACL categories, in the order of COMMAND INFO.
@@ -161,7 +163,7 @@ impl Flags {
     pub fn names(self) -> impl Iterator<Item = String> {
         let own =
             Self::UNDECLARED_KEYS | Self::LOCKS_ITSELF | Self::CHECKS_ACCESS | Self::ALL_SHARDS;
-        let shown = self - Self::MAY_REPLICATE - Self::COMBINES - own;
+        let shown = self - Self::MAY_REPLICATE - Self::COMBINES - Self::BLOCKS_ON_REQUEST - own;
         shown.iter_names().map(|(name, _)| name.to_ascii_lowercase())
     }
 }

@@ -164,7 +164,7 @@ fn declare_reads(module: &mut Module) {
         .complexity("O(R) for R rules; with DEBUG, O(N) for N samples");
     module
         .command("ts.read", AtLeast(3), tailing::read)
-        .flags(Flags::READONLY | Flags::BLOCKING)
+        .flags(Flags::READONLY | Flags::BLOCKING | Flags::BLOCKS_ON_REQUEST)
         .keys(Keys::at(1, Access::READ))
         .summary("Reads the samples from a timestamp on, or waits for them.")
         .arguments(
