@@ -22,6 +22,7 @@ use crate::db::Db;
 use crate::drafts::{CombinedWrite, Ending, OpenWrite, Sharing, Size};
 use crate::layout::keyspaces::PAGES;
 use crate::layout::kind::Kind;
+use crate::layout::pages::PageNumber;
 use crate::layout::value::Type;
 use crate::listeners::events::ClientId;
 use crate::store::Store;
@@ -45,9 +46,12 @@ impl CombinedWrite {
             })
     }
 
-    /// Tells the engine the buckets that the next commands will probably read, so that their cache
-    /// misses overlap. Each item has the first and the last argument behind a command's key.
-    pub fn prefetch<'a>(&self, store: &Store, commands: impl Iterator<Item = [&'a [u8]; 2]>) {
+    /// [`prefetch`](Self::prefetch) for a hash, a set or a sorted set.
+    pub(crate) fn prefetch_members<'a>(
+        &self,
+        store: &Store,
+        commands: impl Iterator<Item = [&'a [u8]; 2]>,
+    ) {
         let Some(OpenWrite { kind, header, .. }) = &self.open else { return };
         let Table(section) = match kind {
             Kind::Builtin(Type::Hash) => FIELDS,
@@ -61,11 +65,17 @@ impl CombinedWrite {
             commands.map(|[first, last]| if *kind == Type::SortedSet { last } else { first });
         let numbers: SmallVec<[_; 16]> =
             members.map(|member| page_of(member, header.seed, buckets)).collect();
-        if let Some(resident) = self.draft.as_ref().and_then(|draft| draft.resident.as_ref()) {
-            resident.prefetch(&numbers);
+        self.prefetch_pages(store, &numbers);
+    }
+
+    pub(crate) fn prefetch_pages(&self, store: &Store, numbers: &[PageNumber]) {
+        let Some(draft) = self.draft.as_ref().filter(|_| !numbers.is_empty()) else { return };
+        if let Some(resident) = &draft.resident {
+            resident.prefetch(numbers);
         }
         // The commit needs the engine's copy of a resident page too.
-        let pages: SmallVec<[_; 16]> = numbers.iter().map(|page| page.key(header.id)).collect();
+        let pages: SmallVec<[_; 16]> =
+            numbers.iter().map(|page| page.key(draft.header.id)).collect();
         let keys: SmallVec<[&[u8]; 16]> = pages.iter().map(|key| &**key).collect();
         store.engine().prefetch(PAGES, &keys);
     }

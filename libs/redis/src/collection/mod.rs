@@ -48,7 +48,7 @@ pub(crate) use self::detached::free_some;
 pub(crate) use self::loading::are_surely_distinct;
 pub(crate) use self::open::Peeked;
 use self::sections::STATE;
-pub(crate) use self::table::LongValues;
+pub(crate) use self::table::{LongValues, page_of};
 pub(crate) use self::tree::Tree;
 pub(crate) use self::write_ahead::ADDED_AT_ONCE;
 use crate::concurrency::claims::{Claim, Claimed};
@@ -304,6 +304,12 @@ impl<'c> Collection<'c> {
     /// Replaces a part of a note.
     pub(crate) fn splice_note(&mut self, section: usize, range: Range<usize>, bytes: &[u8]) {
         self.draft.splice(Place::Section(section), range, bytes);
+    }
+
+    /// Overwrites bytes of a value that a table has [located](table::Table::place_of_value).
+    #[inline]
+    pub(crate) fn overwrite(&mut self, place: Place, start: usize, bytes: &[u8]) {
+        self.draft.splice(place, start..start + bytes.len(), bytes);
     }
 
     /// Sends an event after the commit. The key then counts as modified, even if no byte differs.

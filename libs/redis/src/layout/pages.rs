@@ -31,10 +31,13 @@ pub(crate) enum PageKind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PageNumber(pub(crate) PageKind, pub(crate) u32);
 
+/// The key of a page in the engine.
+pub(crate) type PageKey = SmallVec<[u8; 16]>;
+
 impl PageNumber {
     /// Returns `id (8) | number * 2 + kind`, big-endian, the latter without leading zeros.
     #[inline]
-    pub(crate) fn key(self, id: CollectionId) -> SmallVec<[u8; 16]> {
+    pub(crate) fn key(self, id: CollectionId) -> PageKey {
         let number = u64::from(self.1) * 2 + self.0 as u64;
         let len = 8 - (number | 1).leading_zeros() as usize / 8;
         let key = u128::from(id) << 64 | u128::from(number << (64 - 8 * len));
@@ -68,7 +71,7 @@ impl PageCursor {
 }
 
 /// Returns the key of the first node, which is the only page of a string.
-pub(crate) fn first_page_key(id: CollectionId) -> SmallVec<[u8; 16]> {
+pub(crate) fn first_page_key(id: CollectionId) -> PageKey {
     PageNumber(PageKind::Node, 0).key(id)
 }
 

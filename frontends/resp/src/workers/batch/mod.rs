@@ -14,6 +14,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 
+use ferrokit_module::Flags;
 use ferrokit_protocol::{Command, ParseLimits, Parsed, parse_within};
 use ferrokit_redis::{ClientId, Tally};
 
@@ -215,6 +216,12 @@ impl<'b> Batch<'b> {
                     }
                     if self.offset >= self.prefetched {
                         self.prefetch(len, &limits);
+                        // A combined write prefetches by itself.
+                        if slot.is_none()
+                            && lookup.is_ok_and(|it| it.flags.contains(Flags::COMBINES))
+                        {
+                            self.prefetch_entries(len);
+                        }
                     }
                     let was_authenticated = self.session.is_authenticated;
                     let loan = match slot {

@@ -3,6 +3,7 @@
 
 use ferrokit_protocol::{Arguments, ParseLimits};
 use ferrokit_redis::CombinedWrite;
+use smallvec::SmallVec;
 
 use super::Batch;
 use crate::commands::{self, Lookup, Services};
@@ -40,6 +41,22 @@ impl Batch<'_> {
             services.store().prefetch(keyspace, &keys);
         }
         scratch.give_back_keys(keys);
+    }
+
+    /// Prefetches pages for a module's request of `len` bytes at the offset, and for the requests of
+    /// the same command that were parsed ahead.
+    #[inline(never)]
+    pub(super) fn prefetch_entries(&self, len: usize) {
+        let request = self.request_at(self.offset);
+        let Some(item) = request.get(2) else { return };
+        let Workspace { input, lookahead, .. } = &*self.workspace;
+        let ahead = lookahead.requests(input.unread().get(self.offset + len..).unwrap_or_default());
+        let alike = ahead.filter(|(argument, _)| argument(0) == request.get(0));
+        let mut commands = SmallVec::<[_; 16]>::from_slice(&[[request.at(1), item]]);
+        commands.extend(alike.filter_map(|(argument, _)| Some([argument(1)?, argument(2)?])));
+        if commands.len() > 1 {
+            self.worker.services.store().prefetch_entries(self.session.keyspace, &commands);
+        }
     }
 
     /// Reads the pages of the current request, while other connections read theirs.

@@ -47,6 +47,22 @@ impl Table {
         Ok(Some(resolve(collection, place, range.start, &|_| true).await?.1.value))
     }
 
+    /// Returns where the value of a key lies, until the table is used again.
+    #[inline]
+    pub(crate) async fn place_of_value(
+        self,
+        collection: &mut Collection<'_>,
+        key: &[u8],
+    ) -> Result<Option<(Place, Range<usize>)>> {
+        let (place, Some(range)) = self.find(collection, key).await? else { return Ok(None) };
+        let found = element_at(collection.draft.bytes(place), range.start);
+        let (_, element) = found.ok_or_else(|| collection.damaged())?;
+        match Reference::of(collection, element)? {
+            None => Ok(Some((place, range.end - element.value.len()..range.end))),
+            Some(reference) => Box::pin(reference.place_of_value(collection)).await.map(Some),
+        }
+    }
+
     /// Returns the length of a value, without a read of a long one.
     pub(crate) async fn value_len(
         self,

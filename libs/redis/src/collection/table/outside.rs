@@ -8,6 +8,8 @@
 //! reference = node (4) page_len (4) [key_len (4) key_hash (4)]        little-endian
 //! ```
 
+use std::ops::Range;
+
 use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
@@ -53,6 +55,18 @@ impl Reference {
 
     pub(super) fn value_len(self) -> usize {
         self.page_len - self.key_len
+    }
+
+    /// Reads the page, and returns where it has the value.
+    pub(super) async fn place_of_value(
+        self,
+        collection: &mut Collection<'_>,
+    ) -> Result<(Place, Range<usize>)> {
+        let page = collection.load(self.page()).await?;
+        if collection.draft.bytes(page).len() != self.page_len {
+            return Err(collection.damaged());
+        }
+        Ok((page, self.key_len..self.page_len))
     }
 
     fn page(self) -> PageNumber {

@@ -44,6 +44,21 @@ impl Db<'_> {
         self.write_collection(key, Kind::Module(T::NAME)).await.map(ValueWriter::new)
     }
 
+    /// Like [`write_value`](Self::write_value), but all parts begin empty. The key keeps its expiry.
+    /// A large value can then be [written ahead](ValueWriter::write_ahead) of its commit.
+    ///
+    /// # Errors
+    /// `WRONG_TYPE`; `T` is not registered; the engine's errors.
+    pub async fn rewrite_value<'c, T: ValueType>(
+        &'c mut self,
+        key: &'c [u8],
+    ) -> Result<ValueWriter<'c>> {
+        self.store.types().require::<T>()?;
+        let mut collection = self.write_collection(key, Kind::Module(T::NAME)).await?;
+        drop(collection.begin_rewrite());
+        Ok(ValueWriter::new(collection))
+    }
+
     /// Opens an empty value without an expiry, whose commit replaces whatever the key holds.
     ///
     /// # Errors
@@ -132,8 +147,10 @@ impl Db<'_> {
             outcome = current
                 .and_then(|parts| StateEdit::apply(parts.span(Span::ALL)?, T::NAME, edit, &change));
             match outcome {
-                Some(_) => Update::Put { expire_at: current.and_then(|parts| parts.expire_at) },
-                None => Update::Keep,
+                Some((_, true)) => {
+                    Update::Put { expire_at: current.and_then(|parts| parts.expire_at) }
+                }
+                Some((_, false)) | None => Update::Keep,
             }
         };
         if self.edit_in_place(key, &mut if_possible).await? {
@@ -143,8 +160,10 @@ impl Db<'_> {
                 store.followers().note_value(keyspace, key, Some(T::NAME));
             }
             store.tell_observer_only(keyspace, key, self.client);
+        } else if outcome.is_some() {
+            self.touch(key);
         }
-        Ok(outcome)
+        Ok(outcome.map(|(outcome, _)| outcome))
     }
 }
 

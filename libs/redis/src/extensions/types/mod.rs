@@ -39,8 +39,10 @@
 
 mod commands;
 mod links;
+mod prefetch;
 mod reader;
 mod registry;
+mod small;
 mod state_edit;
 mod structure;
 mod writer;
@@ -50,6 +52,7 @@ use ferrokit_protocol::refusal::Result;
 pub(crate) use self::commands::{dump, restore, size};
 pub use self::reader::{ValueReader, VisitEntry};
 pub use self::registry::RegisterTypeError;
+pub use self::small::SmallValue;
 pub use self::state_edit::StateEdit;
 pub(crate) use self::structure::export;
 pub use self::structure::{AnyContents, ModuleContents};
@@ -119,6 +122,11 @@ pub trait ValueType: Send + Sync + 'static {
     fn relink(&self, _state: &[u8], _from: &[u8], _to: &[u8]) -> Option<Vec<u8>> {
         None
     }
+
+    /// Visits the keys of the table that commands probably read, if each has one of these items behind
+    /// its key. The server prefetches their pages for pipelined commands with `Flags::COMBINES`. A
+    /// wrong guess costs only time.
+    fn likely_entries(&self, _state: &[u8], _items: &[&[u8]], _visit: &mut dyn FnMut(&[u8])) {}
 
     /// MEMORY USAGE: the bytes that a value takes.
     fn size(&self, value: &mut ValueReader<'_>) -> impl Future<Output = Result<usize>> + Send {

@@ -155,6 +155,8 @@ pub(super) trait Methods: Send + Sync {
 
     fn relink(&self, state: &[u8], from: &[u8], to: &[u8]) -> Option<Vec<u8>>;
 
+    fn likely_entries(&self, state: &[u8], items: &[&[u8]], visit: &mut dyn FnMut(&[u8]));
+
     fn size<'a>(&'a self, value: &'a mut ValueReader<'_>) -> Boxed<'a, usize>;
 }
 
@@ -185,6 +187,10 @@ impl<T: ValueType> Methods for T {
 
     fn relink(&self, state: &[u8], from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
         ValueType::relink(self, state, from, to)
+    }
+
+    fn likely_entries(&self, state: &[u8], items: &[&[u8]], visit: &mut dyn FnMut(&[u8])) {
+        ValueType::likely_entries(self, state, items, visit);
     }
 
     fn size<'a>(&'a self, value: &'a mut ValueReader<'_>) -> Boxed<'a, usize> {

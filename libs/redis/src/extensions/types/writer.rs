@@ -54,6 +54,27 @@ impl<'c> ValueWriter<'c> {
         self.end_change(is_new)
     }
 
+    /// Overwrites pieces of an entry in the table, without a look at its other bytes. Each has its
+    /// offset within the entry's value. Fails if there is no such entry, or a piece does not lie
+    /// within it.
+    pub async fn table_overwrite(
+        &mut self,
+        key: &[u8],
+        pieces: &[(usize, impl AsRef<[u8]> + Sync)],
+    ) -> Result<()> {
+        let collection = self.begin_addition().await;
+        let (place, entry) = TABLE.place_of_value(collection, key).await?.ok_or(OUT_OF_RANGE)?;
+        for (offset, bytes) in pieces {
+            let bytes = bytes.as_ref();
+            let start = entry.start.saturating_add(*offset);
+            if start.saturating_add(bytes.len()) > entry.end {
+                return Err(OUT_OF_RANGE);
+            }
+            collection.overwrite(place, start, bytes);
+        }
+        self.end_change(())
+    }
+
     /// Removes a key from the table, and returns whether it existed.
     pub async fn table_remove(&mut self, key: &[u8]) -> Result<bool> {
         let existed = TABLE.remove(self.begin_change().await, key).await?;

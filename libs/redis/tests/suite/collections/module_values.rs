@@ -458,3 +458,31 @@ fn a_store_keeps_names_and_reclaims_the_values_of_a_missing_module() {
     assert_eq!(case.run(async |db| db.delete(&[b"large", b"small"]).await).unwrap(), 2);
     case.assert_all_reclaimed();
 }
+
+#[test]
+fn pieces_of_an_entry_are_overwritten_wherever_it_lies() {
+    for (others, len) in [(0, 100), (2000, 100), (2000, 3000)] {
+        let case = open(HYBRIDLOG);
+        let overwrite = async |db: &mut Db<'_>, key: &[u8], offset| {
+            let mut value = db.write_value::<Plain>(b"k").await?;
+            value.table_overwrite(key, &[(1, b"ab"), (offset, b"cd")]).await?;
+            value.commit("plain.set").await
+        };
+        let mut entry = vec![b'.'; len];
+        case.run(async |db| {
+            fill(db, b"k", 0..others).await?;
+            let mut value = db.write_value::<Plain>(b"k").await?;
+            value.table_put(b"entry", &entry).await?;
+            value.commit("plain.set").await?;
+            overwrite(db, b"entry", len - 2).await?;
+            overwrite(db, b"entry", len - 1).await.unwrap_err();
+            overwrite(db, b"absent", 0).await.unwrap_err();
+            entry[1..3].copy_from_slice(b"ab");
+            entry[len - 2..].copy_from_slice(b"cd");
+            let mut value = db.read_value::<Plain>(b"k").await?;
+            assert_eq!(value.table_get(b"entry").await?, Some(&entry[..]));
+            Ok(())
+        })
+        .unwrap();
+    }
+}
