@@ -12,8 +12,8 @@ use smallvec::SmallVec;
 pub(crate) const STRIPE_BYTES: usize = 256;
 /// The longest array.
 pub(crate) const BYTES_MAX: u64 = STRIPE_BYTES as u64 * u32::MAX as u64;
-/// A long write lets the store take its pages after so many bytes.
-const HELD_BYTES: usize = 256 << 10;
+/// A long write lets the store take its pages after so many stripes.
+pub(crate) const HELD_STRIPES: usize = 1024;
 const SCANNED_AT_ONCE: usize = 16;
 
 /// A copy of a block or a stripe.
@@ -43,7 +43,7 @@ impl Block {
     }
 
     #[inline]
-    fn key(self) -> [u8; 6] {
+    pub(crate) fn key(self) -> [u8; 6] {
         let [.., a, b, c, d, e, f] =
             (u64::from(self.region) << 32 | u64::from(self.index)).to_be_bytes();
         [a, b, c, d, e, f]
@@ -118,8 +118,11 @@ impl Array {
         while !bytes.is_empty() {
             let (block, start, room) = self.locate(offset);
             let (piece, rest) = bytes.split_at(room.min(bytes.len()));
-            let mut stored = Bytes::from_slice(block.get(value).await?);
-            if stored.len() > start || !is_zero(piece) {
+            let stored = block.get(value).await?;
+            if stored.len() >= start + piece.len() && !is_zero(piece) {
+                value.table_overwrite(&block.key(), &[(start, piece)]).await?;
+            } else if stored.len() > start || !is_zero(piece) {
+                let mut stored = Bytes::from_slice(stored);
                 // The whole stripe is stored at once, so that later writes keep the block's length.
                 let stripe_end = start + (self.len - offset).min(room as u64) as usize;
                 stored.resize(stored.len().max(stripe_end), 0);
@@ -139,7 +142,7 @@ impl Array {
         mut offset: u64,
         bytes: &[u8],
     ) -> Result<()> {
-        for piece in bytes.chunks(HELD_BYTES) {
+        for piece in bytes.chunks(HELD_STRIPES * STRIPE_BYTES) {
             self.write(value, offset, piece).await?;
             value.write_ahead().await?;
             offset += piece.len() as u64;
@@ -165,6 +168,11 @@ impl Array {
         stripes.sort_unstable();
         stripes.dedup();
         Ok(stripes)
+    }
+
+    /// The block of an offset.
+    pub(crate) fn block_at(self, offset: u64) -> Block {
+        self.locate(offset).0
     }
 
     /// The block of an offset, the place in it, and the bytes from there to the end of the stripe.

@@ -10,7 +10,7 @@ use ferrokit_module::types::{
 };
 use ferrokit_module::{Db, RefusalKind, Result};
 
-use crate::array::{Array, Bytes};
+use crate::array::{Array, Bytes, HELD_STRIPES};
 use crate::errors::{
     DAMAGED, FOREIGN_PAYLOAD, MERGE_OVERFLOW, NO_SKETCH, NO_SKETCHES, SKETCH_DEPTH, SKETCH_ERROR,
     SKETCH_EXISTS, SKETCH_PROBABILITY, SKETCH_WIDTH, SKETCHES_DIFFER, TOO_LARGE, require,
@@ -22,6 +22,7 @@ use crate::payload::{self, MALFORMED, number};
 /// The most rows. Any probability needs fewer.
 pub const DEPTH_MAX: u32 = 4096;
 const COUNTER_BYTES: usize = size_of::<u32>();
+const PREFETCHED_ROWS: u32 = 8;
 const REDIS_VERSION: u16 = 0;
 
 /// The size of a sketch.
@@ -117,6 +118,15 @@ impl ValueType for CountMinSketch {
             _ => return Err(FOREIGN_PAYLOAD),
         }
         Info::parse(value.state()).map(drop).ok_or(MALFORMED)
+    }
+
+    fn likely_entries(&self, state: &[u8], items: &[&[u8]], visit: &mut dyn FnMut(&[u8])) {
+        let Some(Info { dimensions, .. }) = Info::parse(state) else { return };
+        for item in items {
+            for row in 0..dimensions.depth.min(PREFETCHED_ROWS) {
+                visit(&dimensions.array().block_at(dimensions.offset(item, row)).key());
+            }
+        }
     }
 }
 
@@ -221,7 +231,7 @@ pub async fn merge(db: &mut Db<'_>, key: &[u8], sources: &[(&[u8], i64)]) -> Res
         sum.add(Reader::open(&mut inside, source).await?, *weight).await?;
         inside.store().pause().await;
     }
-    let mut value = inside.write_value::<CountMinSketch>(key).await?;
+    let mut value = inside.rewrite_value::<CountMinSketch>(key).await?;
     sum.store(&mut value).await?;
     value.commit("cms.merge").await?;
     db.commit(scope).await
@@ -256,12 +266,13 @@ impl Sum {
         Ok(())
     }
 
-    async fn store(mut self, value: &mut ValueWriter<'_>) -> Result<()> {
+    /// Fills an empty value.
+    async fn store(self, value: &mut ValueWriter<'_>) -> Result<()> {
         let array = self.dimensions.array();
-        for (offset, len) in array.used_stripes(value).await? {
-            self.stripes.entry(offset).or_insert_with(|| vec![0; len / COUNTER_BYTES]);
-        }
-        for (offset, sums) in self.stripes {
+        for (done, (offset, sums)) in self.stripes.into_iter().enumerate() {
+            if done.is_multiple_of(HELD_STRIPES) {
+                value.write_ahead().await?;
+            }
             let mut stripe = Bytes::new();
             for sum in sums {
                 let counter = u32::try_from(sum).map_err(|_| MERGE_OVERFLOW)?;

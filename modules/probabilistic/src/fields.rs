@@ -47,7 +47,8 @@ impl Record {
 
     #[inline]
     pub(crate) fn put<const N: usize>(&mut self, field: [u8; N]) {
-        self.0.extend_from_slice(&field);
+        // For so few bytes this is quicker than `extend_from_slice`, which calls `memmove`.
+        self.0.extend(field);
     }
 }
 

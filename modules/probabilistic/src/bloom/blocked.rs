@@ -4,7 +4,8 @@
 //! not a chain of filters. So a lookup reads two pages, however far the filter has grown.
 
 use ferrokit_module::Result;
-use ferrokit_module::types::{ValueReader, ValueWriter};
+use ferrokit_module::types::{SmallValue, StateEdit, ValueReader, ValueWriter};
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::fingerprints::Fingerprints;
@@ -22,6 +23,9 @@ const GROWTH_SHARE: f64 = 0.2;
 const ERROR_RATE_MIN: f64 = 1e-15;
 /// 2^64 divided by the golden ratio. Each multiplication gives new high bits.
 const REMIX: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// The offsets and the new contents of the bytes that an item changes in its block.
+type Changes = SmallVec<[(usize, [u8; 1]); 8]>;
 
 pub(super) struct Blocked {
     capacity: u64,
@@ -97,12 +101,50 @@ impl Blocked {
                 false => Ok(Added::Full),
             };
         }
-        let mut bytes = Bytes::from_slice(stored);
-        bytes.resize(self.geometry.block_bytes.into(), 0);
-        self.bits_of(hash).for_each(|(byte, mask)| bytes[byte] |= mask);
-        block.put(value, &bytes).await?;
+        let changes = self.changes_of(stored, hash);
+        if self.is_whole(stored) {
+            value.table_overwrite(&block.key(), &changes).await?;
+        } else {
+            let mut bytes = Bytes::from_slice(stored);
+            bytes.resize(self.geometry.block_bytes.into(), 0);
+            changes.iter().for_each(|(offset, [byte])| bytes[*offset] = *byte);
+            Box::pin(block.put(value, &bytes)).await?;
+        }
         self.items += 1;
         Ok(Added::New)
+    }
+
+    /// Like [`contains`](Self::contains). `None` if the answer needs the fingerprints.
+    #[inline]
+    pub(super) fn contains_in_small(&self, value: SmallValue<'_>, item: &[u8]) -> Option<bool> {
+        let hash = xxh3_128(item);
+        let stored = value.table_get(&self.block_of(hash).key()).unwrap_or_default();
+        let is_set = self.is_set_in(stored, hash);
+        (is_set || self.fingerprints.len() == 0).then_some(is_set)
+    }
+
+    /// Like [`add`](Self::add). `None` unless the value is small, and has room in an existing block.
+    #[inline]
+    pub(super) fn add_to_small(&mut self, edit: &mut StateEdit<'_>, item: &[u8]) -> Option<Added> {
+        let hash = xxh3_128(item);
+        let key = self.block_of(hash).key();
+        let stored = edit.small_value()?.table_get(&key)?;
+        let changes = self.changes_of(stored, hash);
+        if changes.is_empty() {
+            return Some(Added::Present);
+        }
+        if self.items == self.capacity || !self.is_whole(stored) {
+            return None;
+        }
+        edit.table_overwrite(&key, &changes);
+        self.items += 1;
+        Some(Added::New)
+    }
+
+    /// The block that a lookup of an item reads first.
+    #[inline]
+    pub(super) fn block_of_item(&self, item: &[u8]) -> Block {
+        self.block_of(xxh3_128(item))
     }
 
     /// The blocks, one after the other.
@@ -162,6 +204,25 @@ impl Blocked {
             mixed = mixed.wrapping_mul(REMIX);
             (bit as usize / 8, 1 << (bit % 8))
         })
+    }
+
+    #[inline]
+    fn changes_of(&self, block: &[u8], hash: u128) -> Changes {
+        let mut changes = Changes::new();
+        for (offset, mask) in self.bits_of(hash) {
+            let old = block.get(offset).copied().unwrap_or(0);
+            match changes.iter_mut().find(|(other, _)| *other == offset) {
+                Some((_, [byte])) => *byte |= mask,
+                None if old & mask == 0 => changes.push((offset, [old | mask])),
+                None => {}
+            }
+        }
+        changes
+    }
+
+    #[inline]
+    fn is_whole(&self, block: &[u8]) -> bool {
+        block.len() == usize::from(self.geometry.block_bytes)
     }
 
     #[inline]

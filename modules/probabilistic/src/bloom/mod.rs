@@ -7,7 +7,7 @@ mod sizing;
 mod state;
 mod transfer;
 
-use ferrokit_module::types::{ValueReader, ValueWriter};
+use ferrokit_module::types::{SmallValue, StateEdit, ValueReader, ValueWriter};
 use ferrokit_module::{Db, Result};
 
 use self::state::{Shape, State};
@@ -76,6 +76,47 @@ pub async fn create(db: &mut Db<'_>, key: &[u8], options: &Options) -> Result<()
     require(!value.exists(), FILTER_EXISTS)?;
     value.set_state(&state.encode().0);
     value.commit("bf.reserve").await
+}
+
+/// BF.EXISTS for one item. For a small filter this is quicker than a [`Reader`].
+#[inline]
+pub async fn contains(db: &mut Db<'_>, key: &[u8], item: &[u8]) -> Result<bool> {
+    let in_small = |value: SmallValue<'_>| match State::parse(value.state())?.shape {
+        Shape::Blocked(blocked) => blocked.contains_in_small(value, item),
+        Shape::Classic(_) => None,
+    };
+    match db.read_small_value::<BloomFilter, _>(key, in_small).await? {
+        Some(is_found) => Ok(is_found),
+        None => Reader::open(db, key).await?.contains(item).await,
+    }
+}
+
+/// BF.ADD for one item. For a small filter this is quicker than a [`Writer`]. If the key is absent,
+/// `if_absent` gives the options of a new filter, or an error.
+#[inline]
+pub async fn add(
+    db: &mut Db<'_>,
+    key: &[u8],
+    item: &[u8],
+    if_absent: impl FnOnce() -> Result<Options>,
+) -> Result<Added> {
+    let to_small = |edit: &mut StateEdit<'_>| {
+        let mut state = State::parse(edit.state())?;
+        let Shape::Blocked(blocked) = &mut state.shape else { return None };
+        let added = blocked.add_to_small(edit, item)?;
+        match added {
+            Added::New => edit.write(0, &state.encode().0),
+            Added::Present | Added::Full => edit.keep_value(),
+        }
+        Some(added)
+    };
+    if let Some(added) = db.edit_state::<BloomFilter, _>(key, to_small).await? {
+        return Ok(added);
+    }
+    let mut filter = Writer::open(db, key, if_absent).await?;
+    let added = filter.add(item).await?;
+    filter.commit().await?;
+    Ok(added)
 }
 
 /// A filter that is open for reading.

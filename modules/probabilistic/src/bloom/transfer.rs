@@ -29,6 +29,8 @@ pub struct BloomFilter;
 
 impl ValueType for BloomFilter {
     const NAME: TypeName = TypeName::new("MBbloom--");
+    /// No index depends on a filter.
+    const IS_STATE_FOLLOWED: bool = false;
     const PAYLOAD_VERSION: u16 = payload::VERSION;
 
     async fn dump(&self, value: &mut ValueReader<'_>, payload: &mut PayloadWriter) -> Result<()> {
@@ -46,6 +48,12 @@ impl ValueType for BloomFilter {
             _ => return Err(FOREIGN_PAYLOAD),
         }
         State::parse(value.state()).map(drop).ok_or(MALFORMED)
+    }
+
+    fn likely_entries(&self, state: &[u8], items: &[&[u8]], visit: &mut dyn FnMut(&[u8])) {
+        if let Some(State { shape: Shape::Blocked(blocked), .. }) = State::parse(state) {
+            items.iter().for_each(|item| visit(&blocked.block_of_item(item).key()));
+        }
     }
 }
 

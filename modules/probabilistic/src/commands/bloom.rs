@@ -195,12 +195,11 @@ async fn reserve(call: &mut Call<'_>) -> Outcome {
 
 async fn add(call: &mut Call<'_>) -> Outcome {
     let if_absent = || Request::default().options(call.frontend);
-    let mut filter = Writer::open(&mut call.db, call.args.at(1), if_absent).await?;
-    let added = filter.add(call.args.at(2)).await?;
+    let added = bloom::add(&mut call.db, call.args.at(1), call.args.at(2), if_absent).await?;
     // Redis passes the command on although it has failed there.
     require(added != Added::Full || call.frontend.is_replaying(), Refusal::text(FULL))?;
     boolean(call.reply, added == Added::New);
-    filter.commit().await
+    Ok(())
 }
 
 async fn insert(call: &mut Call<'_>) -> Outcome {
@@ -246,13 +245,14 @@ async fn add_all(call: &mut Call<'_>, first: usize, request: Request) -> Outcome
     filter.commit().await
 }
 
-async fn exist(call: &mut Call<'_>) -> Outcome {
-    call.reply.array(call.args.len() - 2);
-    exists(call).await
+async fn exists(call: &mut Call<'_>) -> Outcome {
+    let is_found = bloom::contains(&mut call.db, call.args.at(1), call.args.at(2)).await;
+    boolean(call.reply, unless_wrong_type(is_found)?.unwrap_or(false));
+    Ok(())
 }
 
-/// Answers for each item.
-async fn exists(call: &mut Call<'_>) -> Outcome {
+async fn exist(call: &mut Call<'_>) -> Outcome {
+    call.reply.array(call.args.len() - 2);
     let mut filter = unless_wrong_type(Reader::open(&mut call.db, call.args.at(1)).await)?;
     for item in call.args.from(2) {
         let is_found = match &mut filter {

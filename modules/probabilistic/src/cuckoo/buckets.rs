@@ -124,7 +124,7 @@ impl Probe {
     }
 
     /// Where the two buckets begin.
-    fn offsets(self, state: &State, filter: u16) -> [u64; 2] {
+    pub(super) fn offsets(self, state: &State, filter: u16) -> [u64; 2] {
         let mask = state.buckets_of(filter) - 1;
         [self.hash, self.other_hash()].map(|hash| (hash & mask) * u64::from(state.bucket_size))
     }

@@ -6,6 +6,7 @@ use ferrokit_module::types::{
 use ferrokit_module::{Db, Result};
 
 use super::Reader;
+use super::buckets::Probe;
 use super::state::State;
 use crate::chunks::{self, Chunk, HEADER};
 use crate::errors::{BAD_CHUNK, FOREIGN_PAYLOAD, NO_FILTER, require};
@@ -37,6 +38,14 @@ impl ValueType for CuckooFilter {
             _ => return Err(FOREIGN_PAYLOAD),
         }
         State::parse(value.state()).map(drop).ok_or(MALFORMED)
+    }
+
+    fn likely_entries(&self, state: &[u8], items: &[&[u8]], visit: &mut dyn FnMut(&[u8])) {
+        let Some(state) = State::parse(state) else { return };
+        let newest = state.filters - 1;
+        for offset in items.iter().flat_map(|item| Probe::of(item).offsets(&state, newest)) {
+            visit(&state.array(newest).block_at(offset).key());
+        }
     }
 }
 

@@ -160,3 +160,21 @@ fn the_commands_answer_as_documented() {
          BF.LOADCHUNK key 1 junk => -ERR received bad data",
     );
 }
+
+#[test]
+fn single_commands_on_a_small_filter_do_what_the_others_do() {
+    let first = seeded();
+    for settings in ["0.01 20", "0.01 20 NONSCALING", "0.001 1000", "0.01 40000"] {
+        let [single, many] = [Case::in_memory(), Case::in_memory()];
+        for case in [&single, &many] {
+            case.check(&format!("BF.RESERVE key {settings} => +OK"));
+        }
+        for number in (first..first + 300).flat_map(|number| [number, number / 2]) {
+            for (of_one, of_many) in [("BF.EXISTS", "BF.MEXISTS"), ("BF.ADD", "BF.MADD")] {
+                let reply = single.ask(&format!("{of_one} key {number}"));
+                assert_eq!(many.ask(&format!("{of_many} key {number}")), format!("*1 {reply}"));
+            }
+        }
+        assert_eq!(single.dump(), many.dump(), "{settings}");
+    }
+}

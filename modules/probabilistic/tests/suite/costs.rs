@@ -1,5 +1,8 @@
 //! An item costs few pages, and a write logs little, at any size.
 
+use std::collections::BTreeSet;
+
+use ferrokit_module::store::KeyspaceId;
 use ferrokit_probabilistic::{bloom, cuckoo};
 use ferrokit_storage::sim::SimMachine;
 
@@ -10,7 +13,7 @@ const REQUESTS: u64 = 200;
 /// What a request costs on average.
 #[derive(Debug)]
 struct Cost {
-    /// Without the head.
+    heads: f64,
     pages: f64,
     logged_bytes: u64,
 }
@@ -22,14 +25,16 @@ fn open() -> Case {
 /// Sends a request with different numbers for its `#`.
 fn cost(case: &Case, request: &str) -> Cost {
     let logged = || case.store.engine().stats().get("log_bytes").unwrap();
-    let reads_before = case.meter.reads();
+    case.meter.take();
     let logged_before = logged();
     for number in 1_000_000..1_000_000 + REQUESTS {
         let reply = case.ask(&request.replace('#', &number.to_string()));
         assert!(!reply.starts_with('-'), "{reply}");
     }
+    let accesses = case.meter.take();
     let cost = Cost {
-        pages: (case.meter.reads() - reads_before) as f64 / REQUESTS as f64 - 1.0,
+        heads: accesses.heads.len() as f64 / REQUESTS as f64,
+        pages: accesses.pages.len() as f64 / REQUESTS as f64,
         logged_bytes: (logged() - logged_before) / REQUESTS,
     };
     println!("{request}: {cost:?}");
@@ -46,6 +51,39 @@ fn an_item_of_a_bloom_filter_costs_one_page_and_two_after_growth() {
         // Now and then a bucket is split.
         assert!(added.pages <= pages + 0.1 && (1..200).contains(&added.logged_bytes));
         assert_eq!(cost(&case, "BF.ADD key item#").logged_bytes, 0);
+    }
+}
+
+#[test]
+fn an_item_of_a_small_bloom_filter_costs_one_operation_of_the_engine() {
+    let case = open();
+    case.bloom_add(bloom::Options { capacity: 1000, ..Default::default() }, 0..100).unwrap();
+    let added = cost(&case, "BF.ADD key item#");
+    assert!(added.heads == 0.0 && (1..100).contains(&added.logged_bytes), "it is one edit");
+    assert_eq!(cost(&case, "BF.ADD key item#").logged_bytes, 0);
+    assert_eq!(cost(&case, "BF.EXISTS key item#").heads, 1.0);
+}
+
+#[test]
+fn the_pages_that_commands_read_are_those_that_were_prefetched() {
+    let case = open();
+    case.check(
+        "BF.RESERVE BF 0.01 1000000 => +OK
+         CF.RESERVE CF 1000000 => +OK
+         CMS.INITBYDIM CMS 100000 3 => +OK",
+    );
+    for (key, add) in [("BF", "ADD BF #"), ("CF", "ADD CF #"), ("CMS", "INCRBY CMS # 1")] {
+        cost(&case, &format!("{key}.{add}"));
+        let items = ["first", "second"];
+        let commands = items.map(|item| [key.as_bytes(), item.as_bytes()]);
+        case.store.prefetch_entries(KeyspaceId(0), &commands);
+        let read = if key == "CMS" { "QUERY" } else { "EXISTS" };
+        for item in items {
+            case.ask(&format!("{key}.{read} {key} {item}"));
+        }
+        let accesses = case.meter.take();
+        let read = BTreeSet::from_iter(accesses.pages);
+        assert!(!read.is_empty() && read == BTreeSet::from_iter(accesses.prefetched), "{key}");
     }
 }
 

@@ -1,7 +1,6 @@
-//! [`Meter`]: an engine that counts the values that are read from another one.
+//! [`Meter`]: an engine that notes the values that are read from another one, and prefetched.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{
     Bulk, Capabilities, Changes, Checkpoint, CommitTicket, Durability, EditBatches, EditValue,
@@ -10,18 +9,33 @@ use ferrokit_engine::{
     Written,
 };
 
+/// The keys that a [`Meter`] has seen.
+#[derive(Default)]
+pub(crate) struct Accesses {
+    pub(crate) heads: Vec<Vec<u8>>,
+    pub(crate) pages: Vec<Vec<u8>>,
+    pub(crate) prefetched: Vec<Vec<u8>>,
+}
+
 pub(crate) struct Meter {
     inner: Arc<dyn KvEngine>,
-    reads: AtomicU64,
+    accesses: Mutex<Accesses>,
 }
 
 impl Meter {
     pub(crate) fn new(inner: Arc<dyn KvEngine>) -> Self {
-        Self { inner, reads: AtomicU64::new(0) }
+        Self { inner, accesses: Mutex::default() }
     }
 
-    pub(crate) fn reads(&self) -> u64 {
-        self.reads.load(Ordering::Relaxed)
+    /// The accesses since the last call.
+    pub(crate) fn take(&self) -> Accesses {
+        std::mem::take(&mut self.accesses.lock().unwrap())
+    }
+
+    fn note_read(&self, keyspace: KeyspaceId, key: &[u8]) {
+        let accesses = &mut *self.accesses.lock().unwrap();
+        let keys = if keyspace.0 == 0 { &mut accesses.heads } else { &mut accesses.pages };
+        keys.push(key.to_vec());
     }
 }
 
@@ -43,7 +57,7 @@ impl KvRead for Meter {
         options: &ReadOptions,
         visit: &'a mut (dyn FnMut(Entry<'_>) + Send + 'a),
     ) -> Op<'a, Seen> {
-        self.reads.fetch_add(1, Ordering::Relaxed);
+        self.note_read(keyspace, key);
         self.inner.get_with(keyspace, key, options, visit)
     }
 
@@ -54,8 +68,13 @@ impl KvRead for Meter {
         options: &ReadOptions,
         visit: &'a mut (dyn FnMut(usize, Entry<'_>) + Send + 'a),
     ) -> Op<'a, Seen> {
-        self.reads.fetch_add(keys.len() as u64, Ordering::Relaxed);
+        keys.iter().for_each(|key| self.note_read(keyspace, key));
         self.inner.get_many_with(keyspace, keys, options, visit)
+    }
+
+    fn prefetch(&self, _: KeyspaceId, keys: &[&[u8]]) -> bool {
+        self.accesses.lock().unwrap().prefetched.extend(keys.iter().map(|key| key.to_vec()));
+        true
     }
 
     forward! {

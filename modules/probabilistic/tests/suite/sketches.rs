@@ -1,9 +1,11 @@
 //! Count-min sketches, top-k sketches and t-digests keep their accuracy.
 
+use ferrokit_engine::UnixMillis;
 use ferrokit_module::Db;
 use ferrokit_probabilistic::count_min::{self, Dimensions};
 use ferrokit_probabilistic::t_digest::{self, MergeOptions};
 use ferrokit_probabilistic::top_k;
+use ferrokit_storage::sim::SimMachine;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
@@ -63,6 +65,35 @@ fn the_commands_of_count_min_sketches_answer_as_documented() {
          CMS.MERGE huge 2 huge huge => +OK
          CMS.QUERY huge x => *1 :4",
     );
+}
+
+#[test]
+fn a_merge_may_be_larger_than_a_batch_and_keeps_the_expiry() {
+    let case = Case::open("hybridlog:data?memory=8MiB", SimMachine::new(1));
+    let batch_bytes = case.store.engine().capabilities().max_batch_bytes;
+    let items: Vec<_> = (0..batch_bytes as u64 / 256 / 3).map(item).collect();
+    let dimensions = count_min::Dimensions { width: u32::MAX, depth: 4 };
+    let expire_at = Some(UnixMillis(1 << 50));
+    case.run(async |db| {
+        count_min::create(db, b"source", dimensions).await?;
+        for items in items.chunks(100) {
+            let mut sketch = count_min::Writer::open(db, b"source").await?;
+            for item in items {
+                sketch.add(item, 1).await?;
+            }
+            sketch.commit().await?;
+        }
+        db.copy(b"source", (db.keyspace(), KEY), false).await?;
+        db.expire(KEY, expire_at.unwrap(), Default::default()).await?;
+        count_min::merge(db, KEY, &[(b"source", 3)]).await?;
+        assert_eq!(db.read_value::<count_min::CountMinSketch>(KEY).await?.expire_at(), expire_at);
+        let mut sketch = count_min::Reader::open(db, KEY).await?;
+        for item in items.iter().step_by(50) {
+            assert_eq!(sketch.count(item).await?, 3);
+        }
+        Ok(())
+    })
+    .unwrap();
 }
 
 #[test]
