@@ -76,16 +76,17 @@ async fn a_full_store_can_be_read_and_emptied() {
 
 #[tokio::test]
 async fn a_node_is_unhealthy_while_its_engine_refuses_writes() {
-    let check = async |engine, capacity_bytes| {
+    let check = async |engine, value_bytes| {
         let served = Served::new(engine);
-        served.machine.set_capacity_bytes(served.machine.used_bytes() + capacity_bytes);
         let client = served.client().await;
         let mut health = HealthClient::new(served.channel());
         let mut states = health.watch(HealthCheckRequest::default()).await.unwrap().into_inner();
         let mut next = async || states.message().await.unwrap().unwrap().status();
         assert_eq!(next().await, ServingStatus::Serving);
+        // Nothing that the engine frees by itself gives room on such a device.
+        served.machine.set_capacity_bytes(0);
         let mut keys = 0_u32..;
-        while client.set(keys.next().unwrap().to_be_bytes(), vec![7; 100_000]).await.is_ok() {}
+        while client.set(keys.next().unwrap().to_be_bytes(), vec![7; value_bytes]).await.is_ok() {}
         assert!(served.node.monitor().health().unwrap_err().contains("space"));
         assert_eq!(next().await, ServingStatus::NotServing);
         // The device stays full for longer than the period of the probes.
@@ -101,7 +102,8 @@ async fn a_node_is_unhealthy_while_its_engine_refuses_writes() {
         assert_eq!(next().await, ServingStatus::Serving);
         client.set("a", "").await.unwrap();
     };
-    let both = async { tokio::join!(check("memory:?data_limit=250KiB", 0), check(LSM, 2 << 20)) };
+    // A log that refuses a long value may still have room for a probe. So its values are empty.
+    let both = async { tokio::join!(check("memory:?data_limit=250KiB", 100_000), check(LSM, 0)) };
     tokio::time::timeout(PATIENCE, both).await.unwrap();
 }
 
