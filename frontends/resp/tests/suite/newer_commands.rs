@@ -222,7 +222,7 @@ fn a_counter_stays_within_its_bounds() {
 
 #[test]
 fn replaced_values_and_changed_fields_are_announced() {
-    let server = TestServer::on("memory:");
+    let server = TestServer::with_clock("memory:", TestClock::stopped(), |_| {});
     let mut client = server.client();
     let mut listener = server.client();
     client.ask("CONFIG SET notify-keyspace-events EhaocSTIV");
@@ -240,16 +240,15 @@ fn replaced_values_and_changed_fields_are_announced() {
         ),
         ("CONFIG SET notify-keyspace-events hS", ""),
         ("HDEL h a absent", "subkeyspace@0__:h hdel|1:a"),
-        (
-            "HPEXPIRE h 1 FIELDS 2 bc absent",
-            "subkeyspace@0__:h hexpire|2:bc; subkeyspace@0__:h hexpired|2:bc",
-        ),
+        ("HPEXPIRE h 1 FIELDS 2 bc absent", "subkeyspace@0__:h hexpire|2:bc"),
     ] {
         client.ask(request);
         for message in expected.split_terminator("; ") {
             assert_eq!(shown(&listener.read_value()), format!("[pmessage * __{message}]"));
         }
     }
+    server.clock.skip(2);
+    assert_eq!(shown(&listener.read_value()), "[pmessage * __subkeyspace@0__:h hexpired|2:bc]");
 }
 
 #[test]
