@@ -87,7 +87,7 @@ fn large_values(member: &Member) -> Vec<Value> {
 #[test]
 fn a_backup_during_moves_is_restored_into_more_shards() {
     let work = Directory::new();
-    let [low, high] = cluster(&[]);
+    let [low, high] = cluster(STEADY);
     fill(&mut low.client());
     fill_shop(&low);
     let keys = low.ask("DBSIZE").integer() + high.ask("DBSIZE").integer();
@@ -106,7 +106,7 @@ fn a_backup_during_moves_is_restored_into_more_shards() {
     });
     assert_refused(tool(&work, &backup), "is not empty");
 
-    let added = Member::start(&[]);
+    let added = Member::start(STEADY);
     added.order(&format!("CLUSTER MEET {}", low.address()));
     let members = [low, high, added];
     await_whole(&members);
@@ -149,7 +149,8 @@ fn archives_and_checkpoints_restore_a_moment_before_or_after_a_move() {
     let members = ["lsm", "hybridlog"].map(|engine| {
         let archive = format!("{}/{engine}", work.path());
         let engine = format!("{engine}:./data?memory=64MiB");
-        Member::start(&["--engine", &engine, "--archive-url", &archive, "--archive-interval", "20"])
+        let options = ["--engine", &engine, "--archive-url", &archive, "--archive-interval", "20"];
+        Member::start(&[STEADY, &options].concat())
     });
     let [low, high] = &members;
     low.order("CLUSTER ADDSLOTSRANGE 0 8191");
@@ -177,7 +178,7 @@ fn archives_and_checkpoints_restore_a_moment_before_or_after_a_move() {
     let after = archived_moment();
     members.iter().for_each(|member| member.order("FLUSHALL"));
 
-    let single = Member::start(&[]);
+    let single = Member::start(STEADY);
     assert_refused(
         restore(&work, &single, &format!("--from lsm --to {after}")),
         "0-5000 8192-16383",
@@ -199,7 +200,7 @@ fn archives_and_checkpoints_restore_a_moment_before_or_after_a_move() {
 fn the_first_format_is_restored_and_a_bad_backup_leaves_the_cluster_alone() {
     let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/cluster-backup-1");
     let work = Directory::new();
-    let single = Member::start(&[]);
+    let single = Member::start(STEADY);
     single.order("CONFIG SET maxmemory 1");
     assert_refused(restore(&work, &single, &format!("--from {fixture}")), "stays down");
     assert_error(single.ask("GET item:1"), "CLUSTERDOWN");
@@ -222,7 +223,7 @@ fn the_first_format_is_restored_and_a_bad_backup_leaves_the_cluster_alone() {
 #[cfg(all(feature = "search", feature = "timeseries", feature = "vector-sets"))]
 fn a_restore_without_room_or_permission_leaves_the_cluster_alone() {
     let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/cluster-backup-1");
-    let single = Member::start(&[]);
+    let single = Member::start(STEADY);
     single.order("CLUSTER ADDSLOTSRANGE 0 16383");
     until("it serves", || single.ask("SET key kept") == ok());
     single.order("CONFIG SET maxmemory 1");

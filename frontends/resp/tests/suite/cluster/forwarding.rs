@@ -4,9 +4,13 @@ use super::*;
 
 const FORWARDING: &[&str] = &["--cluster-forwarding", "yes", "--cluster-secret", "s"];
 
+fn steady_cluster<const N: usize>() -> [Member; N] {
+    cluster(&[STEADY, FORWARDING].concat())
+}
+
 #[test]
 fn any_server_answers_for_all_slots() {
-    let [low, high, replica] = cluster(FORWARDING);
+    let [low, high, replica] = steady_cluster();
     for entry in [&low, &high, &replica] {
         let mut client = entry.client();
         assert_eq!(client.ask("MSET {a}1 a {b}1 b {a}2 aa c c"), ok());
@@ -45,7 +49,7 @@ fn any_server_answers_for_all_slots() {
 
 #[test]
 fn wait_asks_the_shards_that_were_written_also_when_it_is_repeated() {
-    let [low, high, _replica] = cluster(FORWARDING);
+    let [low, high, _replica] = steady_cluster();
     let mut writer = low.client();
     writer.ask("SET {a} 1");
     for _ in 0..2 {
@@ -65,7 +69,7 @@ fn wait_asks_the_shards_that_were_written_also_when_it_is_repeated() {
 
 #[test]
 fn nothing_runs_twice_or_on_the_wrong_server() {
-    let [low, _high] = cluster(FORWARDING);
+    let [low, _high] = steady_cluster();
     let mut client = low.client();
     let script = "redis.call('incr',KEYS[1]) return redis.error_reply('TRYAGAIN it is busy')";
     client.send(&crate::support::request(&["EVAL", script, "1", HIGH.0]));
@@ -80,7 +84,7 @@ fn nothing_runs_twice_or_on_the_wrong_server() {
 
 #[test]
 fn transactions_waits_and_permissions_mean_the_same_through_another_server() {
-    let [low, high] = cluster(FORWARDING);
+    let [low, high] = steady_cluster();
     let mut client = low.client();
     for is_disturbed in [false, true] {
         assert_eq!(client.ask("WATCH {a}w"), ok());
@@ -125,7 +129,7 @@ fn transactions_waits_and_permissions_mean_the_same_through_another_server() {
 
 #[test]
 fn a_broken_link_is_never_reported_as_a_mistake_of_the_client() {
-    let [low, high, _replica] = cluster(FORWARDING);
+    let [low, high, _replica] = steady_cluster();
     let mut operator = low.client();
     let mut break_links = |waiting: &str| {
         until("they wait", || {
@@ -165,7 +169,7 @@ fn a_broken_link_is_never_reported_as_a_mistake_of_the_client() {
 
 #[test]
 fn a_replica_passes_writes_without_keys_to_its_primary() {
-    let [low, high, replica] = cluster(FORWARDING);
+    let [low, high, replica] = steady_cluster();
     let mut client = replica.client();
     let library = "#!lua name=tools\nredis.register_function('answer', function() return 42 end)";
     client.send(&crate::support::request(&["FUNCTION", "LOAD", library]));

@@ -85,12 +85,12 @@ fn a_rebalancing_does_not_guess_the_number_of_replicas() {
 
 #[test]
 fn servers_do_not_meet_without_the_secret_or_at_the_cost_of_keys() {
-    let [one, other] = cluster(&["--cluster-secret", "new", "old"]);
+    let [one, other] = cluster(&[STEADY, &["--cluster-secret", "new", "old"]].concat());
     let stranger = Member::start(&["--cluster-secret", "guess"]);
     let refusal = stranger.ask(&format!("CLUSTER MEET {}", one.address()));
     assert!(format!("{refusal:?}").contains("token is missing or wrong"), "{refusal:?}");
 
-    let full = Member::start(&["--cluster-secret", "old", "new"]);
+    let full = Member::start(&[STEADY, &["--cluster-secret", "old", "new"]].concat());
     full.order("CLUSTER ADDSLOTSRANGE 0 16383");
     full.order("SET key 1");
     assert_error(

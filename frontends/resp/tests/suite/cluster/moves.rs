@@ -50,7 +50,7 @@ fn random_write(rng: &mut Rng) -> String {
 #[test]
 fn a_slot_moves_back_and_forth_under_writes_without_an_error_or_a_loss() {
     let mut rng = Rng::new(seed());
-    let [low, high, replica] = cluster(&[]);
+    let [low, high, replica] = cluster(STEADY);
     let witness = TestServer::with("memory:", |config| {
         config.set("enable-debug-command", "yes").unwrap();
     });

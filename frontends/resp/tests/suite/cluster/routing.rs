@@ -118,7 +118,7 @@ fn check_descriptions(low: &Member, high: &Member, replica: &Member) {
 
 #[test]
 fn a_slot_without_an_owner_stops_the_others_unless_that_is_allowed() {
-    let lone = Member::start(&[]);
+    let lone = Member::start(STEADY);
     assert_error(lone.ask("SET {b} 1"), "CLUSTERDOWN Hash slot not served");
     lone.order("CLUSTER ADDSLOTSRANGE 0 16383");
     lone.order("SET {b} 1");
