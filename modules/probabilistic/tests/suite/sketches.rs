@@ -73,7 +73,7 @@ fn a_merge_may_be_larger_than_a_batch_and_keeps_the_expiry() {
     let batch_bytes = case.store.engine().capabilities().max_batch_bytes;
     let items: Vec<_> = (0..batch_bytes as u64 / 256 / 3).map(item).collect();
     let dimensions = count_min::Dimensions { width: u32::MAX, depth: 4 };
-    let expire_at = Some(UnixMillis(1 << 50));
+    let expire_at = UnixMillis(1 << 50);
     case.run(async |db| {
         count_min::create(db, b"source", dimensions).await?;
         for items in items.chunks(100) {
@@ -84,9 +84,10 @@ fn a_merge_may_be_larger_than_a_batch_and_keeps_the_expiry() {
             sketch.commit().await?;
         }
         db.copy(b"source", (db.keyspace(), KEY), false).await?;
-        db.expire(KEY, expire_at.unwrap(), Default::default()).await?;
+        db.expire(KEY, expire_at, Default::default()).await?;
         count_min::merge(db, KEY, &[(b"source", 3)]).await?;
-        assert_eq!(db.read_value::<count_min::CountMinSketch>(KEY).await?.expire_at(), expire_at);
+        let kept = db.read_value::<count_min::CountMinSketch>(KEY).await?.expire_at();
+        assert_eq!(kept, Some(expire_at));
         let mut sketch = count_min::Reader::open(db, KEY).await?;
         for item in items.iter().step_by(50) {
             assert_eq!(sketch.count(item).await?, 3);
