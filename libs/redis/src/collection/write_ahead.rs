@@ -8,6 +8,7 @@ use ferrokit_protocol::refusal::Result;
 
 use super::Collection;
 use crate::concurrency::Boxed;
+use crate::concurrency::pace::give_way;
 use crate::db::Db;
 use crate::drafts::{Buffer, Change};
 use crate::layout::keyspaces::{OWNERS, PAGES};
@@ -95,7 +96,7 @@ impl<'c> Collection<'c> {
                     store.commit(Write::EditBatch(&batch), &options).await?;
                     batch.clear();
                     batch_bytes = 0;
-                    store.pause().await;
+                    give_way().await;
                 }
                 let key = number.key(id);
                 match buffer.splices().filter(|_| takes_edits) {

@@ -1,7 +1,9 @@
 //! The values of types that modules define.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
 use std::ops::ControlFlow;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -485,4 +487,25 @@ fn pieces_of_an_entry_are_overwritten_wherever_it_lies() {
         })
         .unwrap();
     }
+}
+
+#[test]
+fn the_commit_of_a_long_new_value_lets_other_tasks_run() {
+    const BYTES: usize = 4 << 20;
+    const ENTRY: [u8; 1024] = [b'.'; 1024];
+    let mut polls = 0;
+    let create = async |db: &mut Db<'_>| {
+        let mut value = db.write_value::<Plain>(b"k").await?;
+        for number in 0..BYTES / ENTRY.len() {
+            value.table_put(&number.to_be_bytes(), &ENTRY).await?;
+        }
+        let mut commit = pin!(value.commit("plain.set"));
+        poll_fn(|cx| {
+            polls += 1;
+            commit.as_mut().poll(cx)
+        })
+        .await
+    };
+    open("memory:").run(create).unwrap();
+    assert!(BYTES / polls <= 256 << 10, "{polls} polls");
 }
