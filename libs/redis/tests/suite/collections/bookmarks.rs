@@ -1,4 +1,4 @@
-//! `XREADGROUP ... CLAIM` passes only once over pending entries that the stream no longer has.
+//! `XREADGROUP ... CLAIM` passes only once over pending entries that are trimmed or deleted.
 //!
 //! `FERROKIT_FIXTURE_BOOKMARKS=FILE` makes the test write a [fixture](super::format).
 
