@@ -6,13 +6,13 @@ use std::future::Future;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
-use std::task::{Context, Poll, Waker};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::entry::UnixMillis;
+use crate::system_timer::SystemTimer;
 
 /// The clocks.
 pub trait Clock: Send + Sync {
@@ -66,12 +66,10 @@ pub struct Env {
 impl Env {
     /// Returns the environment of the real system.
     pub fn system() -> Self {
-        Self {
-            clock: Arc::new(SystemClock::default()),
-            timer: Arc::new(SystemTimer),
-            random: Arc::new(SystemRandom::default()),
-            spawner: Arc::new(SystemSpawner),
-        }
+        let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
+        let spawner: Arc<dyn Spawner> = Arc::new(SystemSpawner);
+        let timer = Arc::new(SystemTimer::new(Arc::clone(&clock), Arc::clone(&spawner)));
+        Self { clock, timer, random: Arc::new(SystemRandom::default()), spawner }
     }
 }
 
@@ -162,77 +160,6 @@ impl Clock for SystemClock {
 
     fn monotonic(&self) -> Duration {
         self.start.elapsed()
-    }
-}
-
-/// Sleeps are rare (back-pressure, retries), so each has a thread, which waits until the time has
-/// passed or the sleep is cancelled.
-struct SystemTimer;
-
-#[derive(Default)]
-struct SleepState {
-    woken: Mutex<(bool, Option<Waker>)>,
-    cancelled: Condvar,
-}
-
-struct SystemSleep {
-    duration: Duration,
-    state: Option<Arc<SleepState>>,
-}
-
-impl Timer for SystemTimer {
-    fn sleep(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        Box::pin(SystemSleep { duration, state: None })
-    }
-}
-
-impl Future for SystemSleep {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        if let Some(state) = &self.state {
-            let mut woken = state.woken.lock().unwrap_or_else(PoisonError::into_inner);
-            if woken.0 {
-                return Poll::Ready(());
-            }
-            woken.1 = Some(cx.waker().clone());
-            return Poll::Pending;
-        }
-        let state = Arc::new(SleepState::default());
-        state.woken.lock().unwrap_or_else(PoisonError::into_inner).1 = Some(cx.waker().clone());
-        let shared = Arc::clone(&state);
-        let duration = self.duration;
-        let started = SystemSpawner.spawn(
-            "ferrokit-sleep",
-            Box::new(move || {
-                let woken = shared.woken.lock().unwrap_or_else(PoisonError::into_inner);
-                let (mut woken, _) = shared
-                    .cancelled
-                    .wait_timeout_while(woken, duration, |woken| !woken.0)
-                    .unwrap_or_else(PoisonError::into_inner);
-                woken.0 = true;
-                if let Some(waker) = woken.1.take() {
-                    drop(woken);
-                    waker.wake();
-                }
-            }),
-        );
-        self.state = Some(state);
-        match started {
-            Ok(_detached) => Poll::Pending,
-            // If no thread can be started, end the wait early: otherwise it would never end.
-            Err(_) => Poll::Ready(()),
-        }
-    }
-}
-
-impl Drop for SystemSleep {
-    fn drop(&mut self) {
-        if let Some(state) = &self.state {
-            let mut woken = state.woken.lock().unwrap_or_else(PoisonError::into_inner);
-            *woken = (true, None);
-            state.cancelled.notify_all();
-        }
     }
 }
 

@@ -54,6 +54,7 @@ pub mod parts;
 pub mod shrinking;
 pub mod snapshot;
 pub mod stats;
+mod system_timer;
 pub mod transaction;
 pub mod url;
 
