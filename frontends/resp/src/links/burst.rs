@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-/// After a short message, the next changes gather for this long, unless a client waits for them. A
-/// message costs both sides far more than a change does.
-pub(super) const GATHERING_TIME: Duration = Duration::from_millis(1);
-/// So many short messages leave without that, for the sake of clients that read from replicas what
+/// So many short messages leave at once, for the sake of clients that read from replicas what
 /// they have just written. The allowance comes back within `BURST_PERIOD`.
 const BURST_MESSAGES: u32 = 100;
 const BURST_PERIOD: Duration = Duration::from_secs(1);

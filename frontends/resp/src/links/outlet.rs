@@ -14,7 +14,7 @@ use ferrokit_redis::keyspaces::REPLICATION;
 use ferrokit_redis::replica::{POSITION_KEY, is_replicated, is_within_commit};
 use tokio::io::{AsyncWriteExt, WriteHalf};
 
-use super::burst::{Burst, GATHERING_TIME};
+use super::burst::Burst;
 use super::fault::{Fault, Result};
 use crate::commands::Services;
 use crate::network::transport::Transport;
@@ -26,6 +26,9 @@ use crate::replication::stream::changes_of;
 
 /// About so much of the log makes one message.
 const MESSAGE_BYTES: usize = 256 << 10;
+/// After a short message, the next changes gather for this long, unless a client waits for them. A
+/// message costs both sides far more than a change does.
+const GATHERING_TIME: Duration = Duration::from_millis(1);
 const HEARTBEAT_TIME: Duration = Duration::from_millis(500);
 const BUFFER_BYTES_KEPT: usize = 4 << 20;
 

@@ -3,6 +3,7 @@
 //! They are the most common writes, so they do without an overlay. They claim their keys, because
 //! the record needs the order of each key's writes.
 
+use ferrokit_engine::{WriteBatch, Written};
 use ferrokit_protocol::refusal::{Refusal, Result};
 use smallvec::SmallVec;
 
@@ -13,6 +14,7 @@ use crate::concurrency::claims::Claimed;
 use crate::concurrency::key_name::KeyName;
 use crate::layout::changes::{Item, Op, Subject};
 use crate::layout::type_name::KeyType;
+use crate::layout::value::encode_string;
 use crate::listeners::readers::Readers;
 use crate::write_path::{Record, Write};
 
@@ -24,29 +26,20 @@ impl Db<'_> {
     pub(super) fn try_put_recorded<'a>(&'a mut self, puts: &'a [PlainPut<'_>]) -> Boxed<'a, bool> {
         Box::pin(async move {
             let Self { store, keyspace, .. } = *self;
-            if puts.len() > 1 {
-                let keys: SmallVec<[_; PLAIN_PUTS_MAX]> = puts.iter().map(|put| put.key).collect();
-                store.stripes().prefetch(&store.prefetch_accesses(keyspace, &keys));
-            }
-            let names = puts.iter().map(|put| KeyName::new(keyspace, put.key));
             let claimed = match puts {
                 [put] => Claimed::One(KeyName::new(keyspace, put.key)),
-                _ => Claimed::of(names.collect()),
+                _ => self.prefetch_names(puts),
             };
             let Some(claim) = store.stripes().try_claim(claimed).await else { return Ok(false) };
             let readers = store.readers();
             let Some(changes) = self.describe_puts(&readers, puts).await? else { return Ok(false) };
             let mut record = Record::new(store, readers, changes);
             record.seal(store.now()).await?;
-            let mut batch = self.batch_of_puts(puts);
-            record.add_to(&mut batch);
             let names = claim.keys().iter().map(|it| (it.hash, keyspace, &*it.key));
             let under_way = store.stripes().write_claimed(names);
-            let options = record.options(&self.write_options());
-            let written = store.commit(Write::Batch(&batch), &options).await.map_err(Refusal::from);
+            let written = self.write_puts(puts, &mut record).await.map_err(Refusal::from);
             record.end(&written);
             drop(under_way);
-            keep_batch(batch);
             self.tally.join(written?.ticket);
             claim.keys().iter().for_each(|name| store.note_access(name.hash));
             for put in puts {
@@ -56,6 +49,42 @@ impl Db<'_> {
             puts.iter().for_each(|put| self.modified(put.key));
             Ok(true)
         })
+    }
+
+    /// Loads the locks of the keys into the processor's cache.
+    fn prefetch_names(&self, puts: &[PlainPut<'_>]) -> Claimed {
+        let keys: SmallVec<[_; PLAIN_PUTS_MAX]> = puts.iter().map(|put| put.key).collect();
+        let hashes = self.store.prefetch_accesses(self.keyspace, &keys);
+        self.store.stripes().prefetch(&hashes);
+        // Names are long, so they are made in their order.
+        let mut order: SmallVec<[_; PLAIN_PUTS_MAX]> = hashes.iter().copied().zip(keys).collect();
+        order.sort_unstable_by_key(|(hash, _)| *hash);
+        let name_of = |(hash, key)| KeyName::with_hash(hash, self.keyspace, key);
+        Claimed::of(order.into_iter().map(name_of).collect())
+    }
+
+    async fn write_puts(
+        &mut self,
+        puts: &[PlainPut<'_>],
+        record: &mut Record<'_>,
+    ) -> ferrokit_engine::Result<Written> {
+        let store = self.store;
+        let options = record.options(&self.write_options());
+        if let [put] = puts
+            && !record.is_stored()
+        {
+            // An engine takes a single put faster than a batch.
+            record.add_to(&mut WriteBatch::new());
+            let mut scratch = Vec::new();
+            let stored = encode_string(put.value, &mut scratch);
+            let write = Write::put(self.keyspace, put.key, stored, put.expire_at);
+            return store.commit(write, &options).await;
+        }
+        let mut batch = self.batch_of_puts(puts);
+        record.add_to(&mut batch);
+        let written = store.commit(Write::Batch(&batch), &options).await;
+        keep_batch(batch);
+        written
     }
 
     /// Returns `None` if a put needs an overlay after all.

@@ -27,7 +27,7 @@ use tokio::io::{AsyncWriteExt, WriteHalf};
 
 use self::queue::Queue;
 use self::snapshot::Snapshot;
-use super::burst::{Burst, GATHERING_TIME};
+use super::burst::Burst;
 use super::fault::{Fault, Result};
 use crate::clients::client::{Client, Ending};
 use crate::commands::Services;
@@ -37,6 +37,9 @@ use crate::replication::message::Ack;
 use crate::replication::replicas::{Introduction, Replica};
 
 const WRITE_BYTES: usize = 256 << 10;
+/// Beyond a [`Burst`], commands gather for this long, unless a client waits for them. A message costs
+/// both sides far more than a command does.
+const GATHERING_TIME: Duration = Duration::from_millis(4);
 const KEEP_ALIVE_TIME: Duration = Duration::from_millis(500);
 const WATCH_TIME: Duration = Duration::from_millis(50);
 

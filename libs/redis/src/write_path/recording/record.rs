@@ -91,8 +91,12 @@ impl<'s> Record<'s> {
     /// The options of the commit. A write that is lost in a crash must not leave its record, nor
     /// the other way round.
     pub(crate) fn options(&self, options: &WriteOptions) -> WriteOptions {
-        let is_stored = self.number.is_some() || self.tapping.is_in_cut();
-        if is_stored { self.store.logged(options) } else { *options }
+        if self.is_stored() { self.store.logged(options) } else { *options }
+    }
+
+    /// Whether it adds anything to the batch.
+    pub(crate) fn is_stored(&self) -> bool {
+        self.number.is_some() || self.tapping.is_in_cut()
     }
 
     pub(crate) fn add_to(&mut self, batch: &mut WriteBatch) {
@@ -125,9 +129,16 @@ impl<'s> Record<'s> {
     /// Gives the changes so far to the journal and to the tap.
     async fn pass_on(&mut self) -> Result<()> {
         let changes = take(&mut self.changes);
+        if !self.readers.feeds.is_empty() {
+            self.pass_to_journal(&changes).await?;
+        }
+        self.tapping.add(changes);
+        Ok(())
+    }
+
+    async fn pass_to_journal(&mut self, changes: &[u8]) -> Result<()> {
         let readers = Arc::clone(&self.readers);
-        let for_feeds = if readers.feeds.is_empty() { &[] } else { changes.as_slice() };
-        for change in Changes::new(for_feeds) {
+        for change in Changes::new(changes) {
             let mut feeds = 0;
             let mut full = SmallVec::<[&OpenFeed; 2]>::new();
             for open in readers.feeds_taking(&change) {
@@ -153,7 +164,6 @@ impl<'s> Record<'s> {
                 self.write_part().await?;
             }
         }
-        self.tapping.add(changes);
         Ok(())
     }
 
