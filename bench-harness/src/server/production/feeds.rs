@@ -170,7 +170,12 @@ fn measure_delay(
     let contest = &trial.testbed.contest;
     server.ask("CDC.CREATE probes PREFIX probe MAXLEN 1000")?;
     let mut client = server.connect(trial.traffic, Access::Plain)?;
-    let peak = writes as f64 / server.explain(batch.send(&mut client))?;
+    let sending_secs = server.explain(batch.send(&mut client))?;
+    // The writers can outrun the relay for a while. This waits until it has caught up.
+    let sent_at = contest.env.clock.monotonic();
+    server.ask("XLEN feed")?;
+    let relaying_secs = contest.env.clock.monotonic().saturating_sub(sent_at).as_secs_f64();
+    let peak = writes as f64 / (sending_secs + relaying_secs);
     server.rest()?;
     let controls = [server.control()?, server.control()?];
     let is_over = AtomicBool::new(false);
