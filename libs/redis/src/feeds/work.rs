@@ -12,9 +12,10 @@ use crate::concurrency::Boxed;
 use crate::concurrency::pace::before;
 use crate::store::Store;
 
-/// The relay lets records gather for so long after a step, because a step costs as much as many.
+/// The relay lets records gather for so long once it has caught up, because a step costs as much as
+/// many.
 const GATHERING_TIME: Duration = Duration::from_millis(1);
-/// With so many records waiting it does not.
+/// With so many records waiting it does not, and does no other work.
 const GATHERED_RECORDS: u64 = 256;
 /// The next try after a failure.
 const RETRY_TIME: Duration = Duration::from_secs(1);
@@ -55,7 +56,10 @@ impl Store {
                 continue;
             }
             let pending = journal.pending();
-            if has_records && pending.end - pending.start < GATHERED_RECORDS || !may_write() {
+            // A record may have many changes, so a step can leave some of even a few.
+            let has_caught_up =
+                pending.start >= seen.1.end && pending.end - pending.start < GATHERED_RECORDS;
+            if has_records && has_caught_up || !may_write() {
                 timer.sleep(if may_write() { GATHERING_TIME } else { POLL_TIME }).await;
                 continue;
             }
