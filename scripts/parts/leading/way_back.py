@@ -34,11 +34,12 @@ class Writer:
 
 def run(trial: Trial, engine: str, dice: random.Random) -> None:
     level = trial.peer.level
-    with our_primary(trial, engine) as ours, trial.real_server() as theirs:
+    with our_primary(trial, engine) as ours, trial.real_server("--enable-debug-command", "yes") as theirs:
         manual = Procedures(trial.ours, trial.theirs, trial.peer, ours.directory)
         ports = {6379: theirs.port, 7000: ours.port}
         fill_server(ours, level)
         ours.ask("CDC.CREATE", "bypassed-feed", "PREFIX", "bypassed:")
+        ours.ask("PIPELINE.CREATE", "copy", "FROM", "bypassed-feed", "TO", "STREAM", "copied-feed")
         with loaded(ours, dice, level):
             manual.follow(MIGRATION, "Keep a way back", ports)
         replica = Replica(trial, ours, theirs)
@@ -53,7 +54,11 @@ def run(trial: Trial, engine: str, dice: random.Random) -> None:
         expect(counted == writer.acknowledged, f"{writer.acknowledged} writes were acknowledged, and {counted} kept")
         expect(theirs.info()["sync_full"] == "0", "the failover has needed a full sync")
         Follower(trial, theirs, ours).check("after the way back")
+        # The feed and its pipeline must also outlast a full sync.
+        theirs.ask("DEBUG", "CHANGE-REPL-ID")
+        theirs.ask("CLIENT", "KILL", "TYPE", "replica")
         theirs.ask("SET", "bypassed:key", 1)
         wait_until(lambda: ours.ask("EXISTS", "bypassed:key") == b"1", "the write reaches us")
+        expect(theirs.info()["sync_full"] == "1", "there was no full sync")
         ours.ask("REPLICAOF", "NO", "ONE")
-        wait_until(lambda: "bypassed:key" in str(ours.ask("XRANGE", "bypassed-feed", "-", "+")), "the feed lists the key")
+        wait_until(lambda: "bypassed:key" in str(ours.ask("XRANGE", "copied-feed", "-", "+")), "the feed lists the key")

@@ -1,6 +1,6 @@
 //! [`ShardFields`]: what an RDB file of ferrokit has beside its keys and libraries.
 //!
-//! Both are auxiliary fields, which Redis and Valkey ignore. Their values are hexadecimal digits.
+//! These are auxiliary fields, which Redis and Valkey ignore. Their values are hexadecimal digits.
 
 use std::fmt::Write;
 
@@ -13,12 +13,15 @@ use ferrokit_slots::wire::{Holdings, decode, encode};
 const OPERATION: &str = "backup";
 const HOLDINGS: &str = "ferrokit-holdings";
 const RECORDS: &str = "ferrokit-records";
+const FEEDS: &str = "ferrokit-feeds";
 
 pub(crate) struct ShardFields {
     /// The slots of which the file has all keys. A file of another origin does not tell.
     pub(crate) holdings: Option<Holdings>,
-    /// The definitions of indexes.
+    /// The definitions of indexes and pipelines.
     pub(crate) records: Records,
+    /// See [`Store::export_feeds`].
+    pub(crate) feeds: Vec<u8>,
 }
 
 impl ShardFields {
@@ -27,12 +30,16 @@ impl ShardFields {
         let mut tally = Tally::default();
         let mut db = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally);
         let records = db.records().await.map_err(|refusal| refusal.into_error(OPERATION))?;
-        Ok(Self { holdings, records })
+        let feeds = store.export_feeds().await.map_err(|refusal| refusal.into_error(OPERATION))?;
+        Ok(Self { holdings, records, feeds })
     }
 
     pub(crate) fn to_aux_fields(&self) -> Vec<(String, String)> {
         let mut fields = vec![(RECORDS.to_owned(), to_digits(&records::encode(&self.records)))];
         fields.extend(self.holdings.iter().map(|it| (HOLDINGS.to_owned(), to_digits(&encode(it)))));
+        if !self.feeds.is_empty() {
+            fields.push((FEEDS.to_owned(), to_digits(&self.feeds)));
+        }
         fields
     }
 
@@ -40,7 +47,8 @@ impl ShardFields {
         let holdings = loaded.aux(HOLDINGS).map(|digits| decode(from_digits(digits)?.into()));
         let records = records::decode(&from_digits(loaded.aux(RECORDS).unwrap_or_default())?);
         let records = records.map_err(|refusal| refusal.into_error(OPERATION))?;
-        Ok(Self { holdings: holdings.transpose()?, records })
+        let feeds = from_digits(loaded.aux(FEEDS).unwrap_or_default())?;
+        Ok(Self { holdings: holdings.transpose()?, records, feeds })
     }
 }
 

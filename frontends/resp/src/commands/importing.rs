@@ -57,7 +57,8 @@ impl Import<'_> {
             let mut tally = Tally::default();
             self.host.wait(self.store.set_libraries(&sources, &mut tally)).map_err(error_of)?;
         }
-        self.host.wait(store_records(self.store, &loaded)).map_err(error_of)?;
+        let fields = ShardFields::of_file(&loaded)?;
+        self.host.wait(store_definitions(self.store, &loaded, fields)).map_err(error_of)?;
         Ok(loaded)
     }
 
@@ -95,9 +96,19 @@ impl Import<'_> {
     }
 }
 
-/// Gives a store the definitions of indexes that a file of ferrokit or of Redis had.
-pub(crate) async fn store_records(store: &Store, loaded: &Loaded) -> Result<(), Refusal> {
-    let imported = rdb::import_module_data(store, loaded, ShardFields::of_file(loaded)?.records);
+/// Gives a store the definitions in `fields`, and those of the indexes that a file of Redis had.
+pub(crate) async fn store_definitions(
+    store: &Store,
+    loaded: &Loaded,
+    fields: ShardFields,
+) -> Result<(), Refusal> {
+    match store.adopt_feeds(&fields.feeds).await {
+        Err(Refusal::Engine(error)) if error.kind() == ErrorKind::Unsupported => {
+            tracing::warn!(%error, "the feeds become plain streams");
+        }
+        adopted => adopted?,
+    }
+    let imported = rdb::import_module_data(store, loaded, fields.records);
     imported.omissions.iter().for_each(|omission| tracing::warn!("{omission}"));
     if imported.records.is_empty() {
         return Ok(());

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ferrokit_engine::Durability;
 use ferrokit_redis::rdb::{self, LoadOptions, Loaded, RdbError};
+use ferrokit_redis::records::is_lasting;
 use ferrokit_redis::{Store, Tally};
 
 use super::fault::{Fault, Result};
@@ -17,6 +18,7 @@ use super::handshake::RedisStart;
 use super::link::{Link, TICK};
 use super::runner::{Ran, Runner};
 use super::{incumbent, promotion};
+use crate::cluster::shard_file::ShardFields;
 use crate::commands::Services;
 use crate::commands::importing;
 use crate::configuration::config::AppendFsync;
@@ -93,6 +95,7 @@ fn sync(link: &mut Link<'_>, own: &Incumbent, source: RedisSource) -> Result<u32
     }
     // The replicas of this server stay in the dataset, and find the replacement in its lineage.
     let dataset = own.credentials.dataset.unwrap_or_else(|| Id::random(&*services.host.env.random));
+    let kept = services.host.wait(own_definitions(services.store()));
     let mut database = None;
     FullSync { services, order: link.order, primary: link.primary, own, dataset }.run(
         approval,
@@ -105,7 +108,12 @@ fn sync(link: &mut Link<'_>, own: &Incumbent, source: RedisSource) -> Result<u32
             }
             let libraries: Vec<&[u8]> = loaded.libraries.iter().map(Vec::as_slice).collect();
             services.host.wait(target.set_libraries(&libraries, &mut Tally::default()))?;
-            services.host.wait(importing::store_records(target, &loaded))?;
+            let mut fields = ShardFields::of_file(&loaded)?;
+            if let Some(kept) = kept {
+                fields.records.extend(kept.records);
+                fields.feeds = kept.feeds;
+            }
+            services.host.wait(importing::store_definitions(target, &loaded, fields))?;
             services
                 .host
                 .wait(own.credentials.lineage.clone().begin_epoch(target, Cause::Replacement))?;
@@ -116,6 +124,16 @@ fn sync(link: &mut Link<'_>, own: &Incumbent, source: RedisSource) -> Result<u32
     )?;
     // It is -1 if the stream begins with a SELECT.
     Ok(services.store().database(database.unwrap_or(0).max(0))?.0)
+}
+
+/// The feeds and pipelines. Redis has only their streams, so a full sync keeps them.
+async fn own_definitions(store: &Store) -> Option<ShardFields> {
+    let read = ShardFields::of_store(store, None).await;
+    // A full sync is what mends a damaged store.
+    let tell = |error: &_| tracing::warn!(%error, "the full sync gives up feeds and pipelines");
+    let mut fields = read.inspect_err(tell).ok()?;
+    fields.records.retain(|name, _| is_lasting(name));
+    Some(fields)
 }
 
 fn read_end_mark(link: &mut Link<'_>, mark: &str) -> Result<()> {

@@ -1,19 +1,28 @@
-//! Feeds of a store that has taken writes without capturing them, as a replica of Redis does.
+//! Feeds of a store that has taken writes without capturing them: from Redis, or from a file.
 
+use std::mem::take;
 use std::sync::atomic::Ordering;
 
-use ferrokit_engine::{BatchOp, Change, Delta, shrinking};
-use ferrokit_protocol::refusal::Result;
+use ferrokit_engine::{BatchOp, WriteBatch, shrinking};
+use ferrokit_protocol::refusal::{Refusal, Result};
 
-use crate::layout::feeds::FEEDS_BYPASSED_KEY;
-use crate::layout::keyspaces::{JOURNAL, METADATA};
+use super::definitions::{FEEDS_MAX, check_options};
+use super::reading::read_lease;
+use crate::layout::feeds::{Definitions, FEEDS_BYPASSED_KEY, FEEDS_KEY, Feed};
+use crate::layout::journal::{LEASE_KEY, PROGRESS_KEY, Progress, damaged};
+use crate::layout::keyspaces::{JOURNAL, METADATA, is_database};
+use crate::layout::type_name::KeyType;
+use crate::layout::value::Type;
 use crate::listeners::events::ClientId;
 use crate::store::Store;
-use crate::write_path::Tally;
+use crate::write_path::{Tally, Write};
+
+/// A file may bring any number, and the next ones must not overflow.
+const LEASE_MAX: u64 = 1 << 62;
 
 impl Store {
-    /// Records that a replica is about to run commands, which its feeds will lack. Once it or a copy
-    /// of it is a primary, each feed begins a new snapshot.
+    /// Records that the feeds lack some writes, such as the commands that a replica is about to run.
+    /// When they are opened next, here or in a copy, each begins a new snapshot.
     ///
     /// # Errors
     /// The engine's errors.
@@ -21,13 +30,57 @@ impl Store {
         if self.feeds().await?.is_empty() {
             return Ok(());
         }
-        let key = FEEDS_BYPASSED_KEY;
-        let put = Change::Put { keyspace: METADATA, key, value: &[], expire_at: None };
+        self.write_bypassed(WriteBatch::new()).await
+    }
+
+    /// The definitions of the feeds, for a store that gets the same keys by way of a file or of
+    /// Redis. It is empty if there are none, and for a shard, whose parts belong to its slots.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn export_feeds(&self) -> Result<Vec<u8>> {
+        let definitions = self.read_definitions().await?;
+        if definitions.feeds.is_empty() || definitions.shard.is_some() {
+            return Ok(Vec::new());
+        }
+        let lease = read_lease(self).await?.unwrap_or(0);
+        Ok([lease.to_be_bytes().as_slice(), &definitions.encode()].concat())
+    }
+
+    /// Replaces the feeds by [exported](Self::export_feeds) ones, if there are any. They are
+    /// [bypassed](Self::bypass_feeds). No feed of the store may be open.
+    ///
+    /// # Errors
+    /// `Corruption` for other bytes; `Unsupported` if the engine cannot hold feeds; its errors.
+    pub async fn adopt_feeds(&self, exported: &[u8]) -> Result<()> {
+        if exported.is_empty() {
+            return Ok(());
+        }
+        let (lease, mut definitions) = parse_exported(exported)?;
+        self.check_recordable()?;
+        let mut batch = WriteBatch::new();
+        let own_lease = read_lease(self).await?;
+        if own_lease.is_none() {
+            // So the `tx` of the entries goes on rising.
+            let progress = Progress { number: lease, ..Progress::default() };
+            batch.put(JOURNAL, PROGRESS_KEY, &progress.encode(), None);
+            batch.put(JOURNAL, LEASE_KEY, &lease.to_be_bytes(), None);
+        }
+        for feed in &mut definitions.feeds {
+            feed.since = own_lease.unwrap_or(lease);
+        }
+        batch.put(METADATA, FEEDS_KEY, &definitions.encode(), None);
+        self.write_bypassed(batch).await
+    }
+
+    async fn write_bypassed(&self, mut batch: WriteBatch) -> Result<()> {
+        batch.put(METADATA, FEEDS_BYPASSED_KEY, &[], None);
         let options = self.logged(&self.write_options(None));
-        shrinking(true, self.commit_deltas(&[Delta::Change(put)], &options)).await?;
+        shrinking(true, async { self.commit(Write::Batch(&batch), &options).await }).await?;
         Ok(())
     }
 
+    /// A feed whose key has got another type is dropped, and the error tells of that.
     pub(super) async fn renew_bypassed_feeds(&self) -> Result<()> {
         if !self.recording().is_bypassed.load(Ordering::SeqCst) {
             return Ok(());
@@ -35,13 +88,47 @@ impl Store {
         let mut tally = Tally::default();
         let mut db = self.db(JOURNAL, ClientId::default(), &mut tally);
         let mut change = db.lock_feeds().await?;
-        for feed in change.feeds.clone() {
-            change.begin_again(&feed);
+        let mut dropped = Vec::new();
+        for feed in take(&mut change.feeds) {
+            let state = db.at(feed.database).key_state(&feed.stream).await?;
+            let is_taken = state.is_some_and(|it| it.key_type != KeyType::Builtin(Type::Stream));
+            if is_taken && feed.has_part {
+                dropped.push(format!("'{}'", feed.name.escape_ascii()));
+            } else {
+                change.begin_again(&feed);
+                change.feeds.push(feed);
+            }
         }
         let delete = BatchOp::Delete { keyspace: METADATA, key: FEEDS_BYPASSED_KEY };
         change.transaction.overlay().add_untold(delete);
         change.commit(&mut db).await?;
         self.recording().is_bypassed.store(false, Ordering::SeqCst);
-        Ok(())
+        if dropped.is_empty() {
+            return Ok(());
+        }
+        let names = dropped.join(", ");
+        let text =
+            format!("ERR these feeds are dropped, because their keys are no streams: {names}");
+        Err(Refusal::Text(text.into()))
     }
+}
+
+/// Takes only what a command could have defined.
+fn parse_exported(exported: &[u8]) -> Result<(u64, Definitions)> {
+    let (lease, definitions) = exported.split_first_chunk().ok_or_else(damaged)?;
+    let lease = u64::from_be_bytes(*lease);
+    let definitions = Definitions::decode(definitions)?;
+    let Definitions { feeds, shard } = &definitions;
+    let is_sound = |feed: &Feed| {
+        let has_one_stream = feed.streams().eq([feed.name.as_slice()]);
+        has_one_stream && is_database(feed.database) && check_options(&feed.options).is_ok()
+    };
+    if lease > LEASE_MAX
+        || feeds.len() > FEEDS_MAX
+        || shard.is_some()
+        || !feeds.iter().all(is_sound)
+    {
+        return Err(damaged());
+    }
+    Ok((lease, definitions))
 }

@@ -8,7 +8,7 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 use super::contents::LOOKUPS;
 use super::listing::{BEGIN_DEADLINES, BEGIN_SNAPSHOT, SLOTS};
 use super::markers::Marker;
-use super::reading::read_progress;
+use super::reading::{read_lease, read_progress};
 use crate::datatypes::streams::feed::Appender;
 use crate::db::Db;
 use crate::layout::changes::{Item, Op, Subject};
@@ -16,7 +16,7 @@ use crate::layout::feeds::{
     Definitions, FEEDS_BYPASSED_KEY, FEEDS_KEY, Feed, FeedOptions, WhenFull,
 };
 use crate::layout::handover::Shard;
-use crate::layout::journal::{LEASE_KEY, OPERATION, damaged};
+use crate::layout::journal::OPERATION;
 use crate::layout::keyspaces::{DEADLINES, JOURNAL, METADATA, SPARES};
 use crate::layout::value::Type;
 use crate::listeners::readers::OpenFeed;
@@ -346,10 +346,7 @@ impl Store {
         };
         let definitions = Definitions::decode(&entry)?;
         let progress = read_progress(self).await?;
-        let lease = match self.engine().get(JOURNAL, LEASE_KEY).await? {
-            Some(lease) => u64::from_be_bytes(lease.try_into().map_err(|_| damaged())?),
-            None => 0,
-        };
+        let lease = read_lease(self).await?.unwrap_or(0);
         let has_deadlines = self.stores_deadlines().await?;
         let is_bypassed = self.engine().contains(METADATA, FEEDS_BYPASSED_KEY).await?;
         self.close_feeds();

@@ -5,14 +5,16 @@
 //! place among the changes of its key. Only the beginning and the end are stored: a cursor means
 //! nothing to another engine, so the sweep begins again after a restart or a failover.
 
+use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use ferrokit_engine::{Entry, SweepCursor};
 use ferrokit_protocol::refusal::Result;
 
 use super::reading::read_progress;
 use crate::concurrency::key_name::KeyName;
-use crate::datatypes::streams::feed::has_lagging_group;
+use crate::datatypes::streams::feed::lagging_groups;
 use crate::layout::changes::{Change, Item, Op, Subject};
 use crate::layout::feeds::{Feed, WhenFull};
 use crate::layout::journal::{Listing, Progress};
@@ -33,6 +35,8 @@ pub(super) const SLOTS: &str = "slots";
 const SWEPT_AT_ONCE: usize = 256;
 /// The keys that one commit locks.
 const LISTED_AT_ONCE: usize = 32;
+/// A group that acknowledges nothing for so long does not keep a snapshot from the other groups.
+const STALLED_TIME: Duration = Duration::from_secs(60);
 
 /// What is left after a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,7 +114,7 @@ impl Store {
                 Some((_, None)) => continue,
                 None => self.begin_listing(open, listing).await,
             };
-            let is_full = listing.has_values && self.is_full(&open.feed).await?;
+            let is_full = listing.has_values && self.is_full(open).await?;
             let listed =
                 if is_full { None } else { self.list_keys(open, listing, &cursor).await? };
             let Some(Listed { next }) = listed else {
@@ -129,14 +133,24 @@ impl Store {
 
     /// Whether a snapshot waits for the consumers. Otherwise it would push its own entries out of a
     /// feed that drops some. The other half of that feed is for the writers, who never wait.
-    async fn is_full(&self, feed: &Feed) -> Result<bool> {
+    async fn is_full(&self, open: &OpenFeed) -> Result<bool> {
+        let feed = &open.feed;
         if feed.options.when_full == WhenFull::Refuse {
             return Ok(self.lookups().room(self, feed).await? <= 0);
         }
         let mut tally = Tally::default();
         let mut db = self.db(feed.database, ClientId::default(), &mut tally).unnoticed();
         let mut stream = db.read_collection(&feed.stream, Type::Stream).await?;
-        has_lagging_group(&mut stream, feed.options.max_len, self.bytes_max_of_each_feed()).await
+        let bytes_max = self.bytes_max_of_each_feed();
+        let groups = lagging_groups(&mut stream, feed.options.max_len, bytes_max).await?;
+        let now = self.env().clock.monotonic();
+        let mut awaited = open.counters.awaited.lock().unwrap_or_else(PoisonError::into_inner);
+        awaited.retain(|id, _| groups.contains(&Some(*id)));
+        for id in groups.iter().flatten() {
+            awaited.entry(*id).or_insert(now);
+        }
+        let is_any_ready = groups.contains(&None);
+        Ok(awaited.values().any(|since| !is_any_ready || now < *since + STALLED_TIME))
     }
 
     async fn begin_listing(&self, open: &OpenFeed, listing: &Listing) -> SweepCursor {

@@ -11,6 +11,7 @@
 //! | `ring` | deletes the records that wait to be overwritten |
 //! | `deadlines` | finds the captured keys that expire |
 //! | `listing`, `contents` | the sweep of a snapshot; a whole value as changes |
+//! | `bypass` | feeds that have missed writes, or come from another store |
 //! | `parts`, `markers` | in a cluster: the streams of a shard, and how they follow its slots |
 //! | `handover`, `moved_deadlines` | what travels with the keys of a move |
 //! | `work` | the task that runs all that |

@@ -8,7 +8,7 @@ use ferrokit_protocol::refusal::Result;
 
 use crate::layout::changes::Changes;
 use crate::layout::journal::{
-    PROGRESS_KEY, Progress, RecordHead, damaged, head_key, part_key, ring_key,
+    LEASE_KEY, PROGRESS_KEY, Progress, RecordHead, damaged, head_key, part_key, ring_key,
 };
 use crate::layout::keyspaces::JOURNAL;
 use crate::store::Store;
@@ -50,6 +50,12 @@ impl Excerpt {
 
 pub(super) async fn read_progress(store: &Store) -> Result<Progress> {
     read(store, PROGRESS_KEY).await?.map_or(Ok(Progress::default()), |it| Progress::decode(&it))
+}
+
+/// `None` if the store has never had a record.
+pub(super) async fn read_lease(store: &Store) -> Result<Option<u64>> {
+    let Some(lease) = read(store, LEASE_KEY).await? else { return Ok(None) };
+    Ok(Some(u64::from_be_bytes((*lease).try_into().map_err(|_| damaged())?)))
 }
 
 /// The relay need not wait until a record is durable: its own write follows it in the log.

@@ -1,7 +1,9 @@
 //! [`Readers`]: the feeds and the tap, for which commits make a record of their changes.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
 use ferrokit_engine::KeyspaceId;
 use ferrokit_protocol::refusal::Refusal;
@@ -10,6 +12,7 @@ use super::sharding::Sharding;
 use crate::concurrency::reservation::Selection;
 use crate::layout::changes::{Changes, Op, Subject};
 use crate::layout::feeds::Feed;
+use crate::layout::stream_id::StreamId;
 
 /// Gets the changes of all databases as they are committed. Nothing is stored for it.
 pub trait Tap: Send + Sync {
@@ -54,6 +57,8 @@ pub(crate) struct FeedCounters {
     /// Whether a snapshot is under way. That could miss a key that is renamed.
     pub(crate) is_listing: AtomicBool,
     pub(crate) listed_keys: AtomicU64,
+    /// The entries that a snapshot waits for groups to acknowledge, and since when.
+    pub(crate) awaited: Mutex<BTreeMap<StreamId, Duration>>,
     pub(crate) dropped_entries: AtomicU64,
     pub(crate) refused_writes: AtomicU64,
     /// When the closed parts are looked at next, on the monotonic clock.

@@ -44,6 +44,7 @@ pub async fn begin_load(store: &Store) -> Result<()> {
 pub async fn finish_load(store: &Store) -> Result<()> {
     let engine = store.engine();
     store.flush_bulk_load().await?;
+    store.bypass_feeds().await?;
     engine.sync(engine.capabilities().strongest_durability).await?;
     mark_used(store).await?;
     write_mark(store, Write::delete(METADATA, LOADING)).await?;

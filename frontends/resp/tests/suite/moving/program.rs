@@ -4,6 +4,7 @@ use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
 use super::{add_library, assert_equal, filled, fixture, printed};
+use crate::cdc::entries;
 use crate::support::{ChildServer, Directory, command, refusal_of, until};
 
 /// A working directory, whose store has the default name.
@@ -87,6 +88,26 @@ fn what_is_imported_is_served_and_exported() {
     printed(&import.stdin(export.stdout.take().unwrap()).output().unwrap(), 0);
     assert!(export.wait().unwrap().success());
     assert_equal(expected.server.port(), place.serve("./import").port);
+}
+
+#[test]
+fn a_feed_goes_on_after_an_export_and_an_import() {
+    let place = Place::with(&[("import", b"engine lsm:second")]);
+    let server = place.serve("--appendfsync always");
+    server.client().check("CDC.CREATE feed PREFIX k", "+OK\r\n");
+    server.client().check("SET k 1", "+OK\r\n");
+    server.client().check("XLEN feed", ":1\r\n");
+    server.kill();
+    place.expect("export out.rdb", 0, "2 keys");
+    place.expect("import out.rdb ./import", 0, "2 keys");
+
+    let server = place.serve("./import");
+    let mut client = server.client();
+    until("the snapshot has ended", || entries(&mut client).len() == 4);
+    client.check("SET k 2", "+OK\r\n");
+    let entries = entries(&mut client);
+    assert!(entries.iter().map(|entry| &entry["op"]).eq(["c", "t", "r", "m", "u"]));
+    assert!(entries.is_sorted_by_key(|entry| entry["tx"].parse::<u64>().unwrap()));
 }
 
 #[cfg(feature = "search")]

@@ -90,30 +90,39 @@ fn len_within(stream: &Collection<'_>, bytes: usize) -> usize {
     (bytes / entry_bytes.max(1)).max(1)
 }
 
-/// Whether some group has yet to acknowledge half of what the stream may keep.
-pub(crate) async fn has_lagging_group(
+/// For each group that has yet to acknowledge half of what the stream may keep, the first id that
+/// it needs. `None` for each other group.
+pub(crate) async fn lagging_groups(
     stream: &mut Collection<'_>,
     max_len: usize,
     bytes_max: usize,
-) -> Result<bool> {
+) -> Result<Vec<Option<StreamId>>> {
     let state = State::of(stream)?;
     let half = max_len.min(len_within(stream, bytes_max)).div_ceil(2);
-    let acknowledged = count_acknowledged(stream, &state).await?;
-    Ok(acknowledged.is_some_and(|count| Deque::len(stream) - count >= half))
+    let mut groups = Vec::new();
+    for id in needed_ids(stream, &state).await? {
+        let acknowledged = entries::count_below(stream, &state, id).await?;
+        groups.push((Deque::len(stream) - acknowledged >= half).then_some(id));
+    }
+    Ok(groups)
 }
 
 /// How many of the oldest entries all groups have acknowledged. `None` if there is no group.
 async fn count_acknowledged(stream: &mut Collection<'_>, state: &State) -> Result<Option<usize>> {
-    let mut first_needed: Option<StreamId> = None;
+    match needed_ids(stream, state).await?.into_iter().min() {
+        Some(id) => entries::count_below(stream, state, id).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// The first id that each group has not acknowledged.
+async fn needed_ids(stream: &mut Collection<'_>, state: &State) -> Result<Vec<StreamId>> {
+    let mut ids = Vec::new();
     for (_, group) in Group::all(stream).await? {
         let unread = group.last_id.successor().unwrap_or(StreamId::MAX);
         // An entry that was trimmed stays pending.
         let pending = Cursor::new(group.owner, group.owner, state.first_id).next(stream).await?;
-        let needed = pending.map_or(unread, |it| it.delivery.id.min(unread));
-        first_needed = Some(first_needed.map_or(needed, |other| other.min(needed)));
+        ids.push(pending.map_or(unread, |it| it.delivery.id.min(unread)));
     }
-    match first_needed {
-        Some(id) => entries::count_below(stream, state, id).await.map(Some),
-        None => Ok(None),
-    }
+    Ok(ids)
 }

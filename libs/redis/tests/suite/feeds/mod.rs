@@ -5,15 +5,18 @@
 mod format;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use ferrokit_engine::KeyspaceId;
 use ferrokit_redis::changes::{Changes, Tap};
+use ferrokit_redis::db::PlainPut;
 use ferrokit_redis::feeds::{FeedOptions, FeedStart, WhenFull};
 use ferrokit_redis::keyspaces::{DEADLINES, JOURNAL};
-use ferrokit_redis::streams::{EntryRef, StreamId};
-use ferrokit_redis::{Db, End, Expiry, KeySet, Result};
+use ferrokit_redis::streams::{EntryRef, GroupPosition, StreamId};
+use ferrokit_redis::{Db, End, Expiry, KeySet, Result, rdb};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 
 use crate::collections::{Case, HYBRIDLOG, LSM};
@@ -320,4 +323,106 @@ fn bypassed_feeds_begin_one_new_snapshot_at_the_next_opening() {
         case.host.wait(case.store.open_feeds()).unwrap();
         assert_eq!(lines(&case), ["c k", "t  snapshot", "r k", "m"]);
     }
+}
+
+#[test]
+fn a_bypassed_feed_whose_key_has_another_type_is_dropped_and_the_others_go_on() {
+    let case = open(HYBRIDLOG, SimMachine::new(1));
+    create(&case, FeedStart::Now);
+    let options = FeedOptions::default().prefix("k");
+    case.run(async |db| db.create_feed(b"taken", options, FeedStart::Now).await).unwrap();
+    let case = Case::open(HYBRIDLOG, case.machine.crash(CrashMode::DropUnsynced));
+    case.run(async |db| db.set(b"taken", b"v", None).await).unwrap();
+    case.host.wait(case.store.bypass_feeds()).unwrap();
+    case.host.wait(case.store.open_feeds()).unwrap();
+
+    let refusal = case.host.wait(case.store.feed_step()).unwrap_err();
+    assert!(refusal.to_string().ends_with("no streams: 'taken'"), "{refusal}");
+    case.run(async |db| db.append(b"taken", b"w").await).unwrap();
+    assert_eq!(lines(&case), ["t  snapshot", "m"]);
+}
+
+#[test]
+fn a_load_makes_the_feeds_begin_a_new_snapshot() {
+    let case = open(LSM, SimMachine::new(1));
+    create(&case, FeedStart::Now);
+    advance(&case).unwrap();
+    let case = Case::open(LSM, case.machine.crash(CrashMode::DropUnsynced));
+    case.host.wait(rdb::begin_load(&case.store)).unwrap();
+    case.run(async |db| db.set(b"k", b"v", None).await).unwrap();
+    case.host.wait(rdb::finish_load(&case.store)).unwrap();
+    case.host.wait(case.store.open_feeds()).unwrap();
+    assert_eq!(lines(&case), ["t  snapshot", "r k", "m"]);
+}
+
+#[test]
+fn exported_feeds_are_adopted_whole_or_not_at_all() {
+    /// As the first version has exported it, with a lease of 4,096.
+    const EXPORTED: &[u8] = b"\0\0\0\0\0\0\x10\0\0\x01\x07\0\0\x64\0\x04feed\x04feed\x01\x01k\0";
+    let case = Case::open(LSM, SimMachine::new(1));
+    case.run(async |db| db.set(b"k", b"v", None).await).unwrap();
+    for len in 1..EXPORTED.len() {
+        assert!(case.host.wait(case.store.adopt_feeds(&EXPORTED[..len])).is_err(), "{len}");
+    }
+    case.host.wait(case.store.adopt_feeds(EXPORTED)).unwrap();
+    case.host.wait(case.store.open_feeds()).unwrap();
+    assert_eq!(lines(&case), ["t  snapshot", "r k", "m"]);
+    assert_eq!(entries(&case)[0]["tx"], "4096");
+}
+
+#[test]
+fn a_snapshot_gives_up_a_stalled_group_only_for_the_sake_of_another() {
+    let case = open(LSM, SimMachine::new(1));
+    let at = |id| GroupPosition { last_id: Some(id), entries_read: None };
+    case.run(async |db| {
+        for number in 0..1000 {
+            db.set(format!("k{number}").as_bytes(), b"v", None).await?;
+        }
+        let options = FeedOptions::default().keep(400, WhenFull::Drop);
+        db.create_feed(FEED, options, FeedStart::Snapshot).await?;
+        db.stream_create_group(FEED, b"stalled", at(StreamId::MIN), false).await
+    })
+    .unwrap();
+    let is_complete_after = |millis| {
+        pass(&case, millis);
+        entries(&case).last().unwrap()["command"] == "snapshot-end"
+    };
+    assert!(!is_complete_after(0));
+    assert!(!is_complete_after(59_000));
+    case.run(async |db| db.stream_create_group(FEED, b"quick", at(StreamId::MAX), false).await)
+        .unwrap();
+    assert!(!is_complete_after(0));
+    case.run(async |db| db.stream_remove_group(FEED, b"quick").await).unwrap();
+    assert!(!is_complete_after(2000));
+    case.run(async |db| db.stream_create_group(FEED, b"quick", at(StreamId::MAX), false).await)
+        .unwrap();
+    assert!(is_complete_after(0));
+}
+
+#[test]
+fn the_relay_does_not_sleep_before_it_has_caught_up() {
+    let case = open("memory:", SimMachine::new(1));
+    create(&case, FeedStart::Now);
+    advance(&case).unwrap();
+    let keys = Vec::from_iter((0..64).map(|number| format!("k{number}")));
+    let put = |key| PlainPut { key, value: b"v", expire_at: None };
+    let puts = Vec::from_iter(keys.iter().map(String::as_bytes).map(put));
+    for _ in 0..20 {
+        assert!(case.run(async |db| db.try_put_together(&puts).await).unwrap());
+    }
+    // Only a sleep moves the clock.
+    let clock = &case.host.env.clock;
+    let start = clock.monotonic();
+    let caught_up_at = OnceLock::new();
+    let may_write = || {
+        if case.store.relay_status().pending_commits == 0 {
+            caught_up_at.get_or_init(|| clock.monotonic());
+        }
+        true
+    };
+    let mut work = pin!(case.store.run_feeds(&may_write, &|_| {}));
+    for _ in 0..1000 {
+        _ = work.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    }
+    assert_eq!(caught_up_at.get(), Some(&start));
 }

@@ -102,7 +102,10 @@ impl<'u> Unpacker<'u> {
         if loaded.skipped.count > 0 {
             return Err(refused(format!("{path}: a cluster cannot take {}", loaded.skipped)));
         }
-        let ShardFields { holdings, records } = ShardFields::of_file(&loaded)?;
+        let ShardFields { holdings, records, feeds } = ShardFields::of_file(&loaded)?;
+        if !feeds.is_empty() {
+            tell(&format!("{path}: its feeds become plain streams; create them again"));
+        }
         let Imported { records, omissions, .. } =
             rdb::import_module_data(self.template, &loaded, records);
         omissions.iter().for_each(|omission| tell(&format!("{path}: {omission}")));
