@@ -5,7 +5,7 @@ use ratatui::layout::{Constraint, Layout, Rect};
 use super::charts::Chart;
 use crate::top::state::Tab;
 
-const WIDE_COLUMNS: u16 = 120;
+const WIDE_COLUMNS: u16 = 140;
 const TABLES_ROWS: u16 = 17;
 const TALL_ROWS: u16 = 34;
 

@@ -139,7 +139,7 @@ mod tests {
         let mut state = hostile_state();
         for tab in Tab::ALL {
             state.tab = tab;
-            for (columns, rows) in [(72, 16), (80, 24), (80, 60), (120, 16), (160, 50)] {
+            for (columns, rows) in [(72, 16), (80, 24), (80, 60), (140, 16), (160, 50)] {
                 state.scroll = usize::MAX;
                 let screen = screen(&mut state, columns, rows);
                 // ratatui drops a control character, and would leave the rest of its sequence.
