@@ -180,6 +180,28 @@ redis-cluster: $(SERVER) ## cluster mode: the manual's procedures, redis-cli, an
 	scripts/redis-cluster-clients --server $(SERVER) redis-cli
 	scripts/redis-cluster-faults $(SERVER) --rounds 6
 
+## The studio and the terminal
+
+NPM = npm --prefix frontends/studio/web --no-audit --no-fund
+
+studio: $(SERVER) ## the page's types and build, and its tests in Chromium
+	$(NPM) ci --ignore-scripts
+	$(NPM) run check
+	FERROKIT_SERVER=$(abspath $(SERVER)) $(NPM) test
+
+terminal: $(SERVER) ## top and cli in tmux
+	scripts/terminal --server $(SERVER)
+
+studio-assets: ## build the page after a change in frontends/studio/web
+	$(NPM) ci --ignore-scripts
+	$(NPM) run format
+	$(NPM) run build
+
+pictures: ## renew the pictures of the studio in the manual
+	cargo build --locked --release -p ferrokit-server
+	$(NPM) ci --ignore-scripts
+	FERROKIT_SERVER=$(abspath $(TARGET)/release/ferrokit-server) $(NPM) run pictures
+
 ## The node, and the packages
 
 proto: ## the node's API against the released one

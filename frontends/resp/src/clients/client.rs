@@ -124,6 +124,7 @@ pub(crate) struct Client {
     pub(crate) peer: Address,
     pub(crate) local: Address,
     pub(crate) descriptor: i32,
+    pub(crate) is_of_studio: bool,
     /// All times here are in seconds since the server started.
     pub(crate) connected_at: u64,
     pub(crate) last_active_at: AtomicU64,
@@ -164,13 +165,15 @@ pub(crate) struct Endpoints {
     pub(crate) peer: Address,
     pub(crate) local: Address,
     pub(crate) descriptor: i32,
+    /// The addresses are then those of a browser's connection to the studio.
+    pub(crate) is_of_studio: bool,
 }
 
 impl Endpoints {
     /// Those of a client without a socket.
     pub(crate) fn nowhere() -> Self {
         let address = Address::Tcp(([127, 0, 0, 1], 1).into());
-        Self { peer: address.clone(), local: address, descriptor: -1 }
+        Self { peer: address.clone(), local: address, descriptor: -1, is_of_studio: false }
     }
 }
 
@@ -192,6 +195,7 @@ impl Client {
             peer: ends.peer,
             local: ends.local,
             descriptor: ends.descriptor,
+            is_of_studio: ends.is_of_studio,
             connected_at: now,
             last_active_at: AtomicU64::new(now),
             stalled_since: AtomicU64::new(0),

@@ -21,7 +21,8 @@ use crate::cluster::routing::CROSS_SLOT;
 
 /// Whether this server forwards for a session. Invalidations and messages would not come back.
 pub(super) fn is_on(services: &Services, session: &Session) -> bool {
-    services.settings.cluster_forwarding.get()
+    // A browser cannot follow a redirection.
+    (services.settings.cluster_forwarding.get() || session.client.is_of_studio)
         && !session.routing.is_forwarded
         && !session.modes.intersects(Modes::TRACKING | Modes::SUBSCRIBED)
 }

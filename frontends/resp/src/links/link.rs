@@ -80,6 +80,7 @@ impl<'l> Link<'l> {
             peer: Address::Tcp(socket.peer_addr()?),
             local: Address::Tcp(socket.local_addr()?),
             descriptor: socket.as_raw_fd(),
+            is_of_studio: false,
         };
         let stream = if services.settings.tls_replication.get() {
             let tls = tls::connect(&services.settings, &primary.host).map_err(io::Error::other)?;

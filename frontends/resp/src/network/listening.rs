@@ -13,6 +13,7 @@ use ferrokit_engine::{Error, ErrorKind, Result};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::sync::Notify;
 
+use super::inner::InnerListener;
 use super::tls::Tls;
 use super::unix::SocketFile;
 use crate::configuration::settings::Settings;
@@ -57,6 +58,7 @@ impl Endpoints {
 /// The listening sockets of a server.
 pub(crate) struct Listening {
     pub(crate) tls: Tls,
+    pub(crate) inner: InnerListener,
     endpoints: Mutex<Endpoints>,
     unix: Option<SocketFile>,
     handovers: Box<[Handover]>,
@@ -96,6 +98,7 @@ impl Listening {
         let shares_sockets = cfg!(not(target_os = "linux"));
         Self {
             tls: Tls::default(),
+            inner: InnerListener::default(),
             endpoints: Mutex::default(),
             unix: None,
             handovers,

@@ -5,12 +5,14 @@
 //! | [`listening`] | the listening sockets |
 //! | [`transport`] | what a connection reads from and writes to |
 //! | [`tcp`], [`tls`], [`unix`] | the three transports |
+//! | [`inner`] | connections from this process itself, such as the studio's |
 //! | [`input`] | bytes that have arrived and are not parsed yet |
 //! | [`incoming`], [`outgoing`], [`socket`], [`socket_ring`] | reads and writes of many connections together |
 //! | [`reactor`] | the io_uring in which a worker waits, where it can |
 //! | [`polled`] | listening sockets and the ring of files, in the reactor or in tokio |
 
 pub(crate) mod incoming;
+pub(crate) mod inner;
 pub(crate) mod input;
 pub(crate) mod listening;
 pub(crate) mod outbound;

@@ -33,7 +33,7 @@ pub(crate) fn prepare(stream: &StdStream, settings: &Settings) -> io::Result<End
     {
         tracing::debug!(%error, "a silent connection is not probed");
     }
-    Ok(Endpoints { peer, local, descriptor: stream.as_raw_fd() })
+    Ok(Endpoints { peer, local, descriptor: stream.as_raw_fd(), is_of_studio: false })
 }
 
 /// Makes the system probe a silent connection three times before it is given up.

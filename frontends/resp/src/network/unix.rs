@@ -102,7 +102,12 @@ fn remove_stale(path: &str) -> io::Result<()> {
 pub(crate) fn prepare(stream: &StdStream, path: &Arc<str>) -> io::Result<Endpoints> {
     stream.set_nonblocking(true)?;
     let address = Address::Unix(Arc::clone(path));
-    Ok(Endpoints { peer: address.clone(), local: address, descriptor: stream.as_raw_fd() })
+    Ok(Endpoints {
+        peer: address.clone(),
+        local: address,
+        descriptor: stream.as_raw_fd(),
+        is_of_studio: false,
+    })
 }
 
 impl Transport for UnixStream {

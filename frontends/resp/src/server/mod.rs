@@ -5,6 +5,8 @@ pub mod fuzzing;
 mod metrics;
 mod program;
 mod setups;
+#[cfg(feature = "studio")]
+mod studio;
 pub mod supervisor;
 mod tools;
 
@@ -62,6 +64,8 @@ pub struct Server {
     /// The thread of cluster mode, with what stops it.
     clustering: Option<(JoinHandle<()>, watch::Sender<bool>)>,
     metrics: Option<MetricsServer>,
+    #[cfg(feature = "studio")]
+    studio: Option<ferrokit_studio::Studio>,
     /// Receives the outcome of opening the engine.
     opened: Mutex<Option<oneshot::Receiver<Result<()>>>>,
 }
@@ -145,6 +149,8 @@ impl Server {
             replicating: None,
             clustering: None,
             metrics: None,
+            #[cfg(feature = "studio")]
+            studio: None,
             opened: Mutex::default(),
         };
         let (placement, arrivals) = Placement::new(workers);
@@ -162,6 +168,10 @@ impl Server {
         }
         server.metrics =
             metrics.map(|socket| metrics::serve(socket, &server.services)).transpose()?;
+        #[cfg(feature = "studio")]
+        {
+            server.studio = studio::start(&server.services)?;
+        }
         let (thread, mut opened) = begin_opening(&server.services, opening, jobs)?;
         server.replicating = Some(thread);
         if let Some(preparation) = cluster {
@@ -209,6 +219,12 @@ impl Server {
     /// The address of `/metrics`, if metrics are served.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.metrics.as_ref().map(MetricsServer::address)
+    }
+
+    /// The address of the studio for a browser, if it is served.
+    #[cfg(feature = "studio")]
+    pub fn studio_url(&self) -> Option<&str> {
+        self.studio.as_ref().map(ferrokit_studio::Studio::url)
     }
 
     /// Opens the audit log again, and reads the certificates of TLS again. The program does that at
@@ -293,6 +309,8 @@ impl Server {
                 tracing::error!("the thread of the cluster panicked");
             }
         }
+        #[cfg(feature = "studio")]
+        drop(self.studio.take());
         self.services.replication.role.stop();
         self.workers.iter().for_each(|(_, stop)| stop.notify_one());
         for (thread, _) in self.workers.drain(..) {

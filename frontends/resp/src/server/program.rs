@@ -26,6 +26,9 @@ const LOG_OPENING_AFTER: Duration = Duration::from_secs(1);
 /// program calls it through [`main!`](crate::main).
 pub fn run(modules: Vec<Module>) -> ExitCode {
     let arguments: Vec<Vec<u8>> = std::env::args_os().skip(1).map(OsStringExt::into_vec).collect();
+    if let Some(client) = tools::client_named_by(&arguments) {
+        return (client.run)(std::env::args_os().skip(2).collect());
+    }
     let outcome = match tools::named_by(&arguments) {
         Some((tool, rest)) => tool.start(rest, modules),
         None => run_server(&arguments, modules).map(|()| ExitCode::SUCCESS),

@@ -124,6 +124,17 @@ async fn accept(acceptor: Acceptor, worker: Rc<Worker>) {
     }
 }
 
+/// Accepts the connections of the studio. One worker does, and they move like any others.
+pub(super) async fn accept_inner(worker: Rc<Worker>) {
+    loop {
+        let (stream, ends) = worker.services.listening.inner.accept().await;
+        match Box::new(stream).attach() {
+            Ok(transport) => connect(transport, ends, &worker),
+            Err(error) => tracing::warn!(%error, "a connection was not accepted"),
+        }
+    }
+}
+
 /// Serves a new connection, or tells it why not.
 pub(super) fn connect(transport: Box<dyn Transport>, ends: Endpoints, worker: &Rc<Worker>) {
     let services = &worker.services;

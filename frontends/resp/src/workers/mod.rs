@@ -42,7 +42,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 
-use self::accepting::accept_from;
+use self::accepting::{accept_from, accept_inner};
 use self::fair_share::FairShare;
 use self::hot_keys::HotKeys;
 use self::housekeeping::{run_expiry, run_housekeeping};
@@ -222,6 +222,7 @@ async fn serve(worker: Rc<Worker>, arrivals: Arrivals, stop: Arc<Notify>) {
         let worker = Rc::clone(&worker);
         spawn_local(async move { worker.fair_share.admit_queued().await })
     };
+    let inner = (worker.index == 0).then(|| spawn_local(accept_inner(Rc::clone(&worker))));
     let mut accepting = Vec::new();
     loop {
         tokio::select! {
@@ -232,7 +233,7 @@ async fn serve(worker: Rc<Worker>, arrivals: Arrivals, stop: Arc<Notify>) {
             }
         }
     }
-    accepting.iter().for_each(JoinHandle::abort);
+    accepting.iter().chain(&inner).for_each(JoinHandle::abort);
     worker.services.scripts.running.shut_down();
     let grace = Duration::from_secs(worker.services.settings.shutdown_timeout.get_unsigned());
     worker.services.clients.table.for_each_of(worker.index, |client| client.end(Ending::Finish));

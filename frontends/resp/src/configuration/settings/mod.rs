@@ -11,7 +11,7 @@
 //! | [`value`] | a value: read from words, shown, loaded without a lock |
 //! | [`list`] | values of several words |
 //! | [`choices`] | values that are one of a few names |
-//! | [`output_limits`], [`shutdown_flags`], [`paths`], [`primary`], [`redis_features`] | values with a syntax of their own |
+//! | [`output_limits`], [`shutdown_flags`], [`paths`], [`primary`], [`redis_features`], [`studio`] | values with a syntax of their own |
 //! | [`user_lines`] | the lines that declare users |
 //! | [`unsupported`] | parameters of Redis that have no meaning here |
 //! | `stand_ins` | values and modules of Redis that a start takes with a warning |
@@ -42,6 +42,7 @@ pub(crate) mod shutdown_flags;
 mod sinks;
 pub(crate) mod slot_metrics;
 mod stand_ins;
+mod studio;
 mod timeseries;
 pub(crate) mod traces;
 pub(crate) mod units;

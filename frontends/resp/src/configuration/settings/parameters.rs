@@ -360,6 +360,13 @@ settings! {
     "latency-tracking-info-percentiles" Change::AtOnce, latency_percentiles: List<Percentiles> =
         List::new(Percentiles(vec![50.0, 99.0, 99.9]));
 
+    /// Where the web studio is served, as address:port; empty: nowhere.
+    "studio-addr" Change::AtStart, studio_addr: Text = Text::checked("", "ADDR:PORT", super::studio::check_address);
+    /// The host names under which browsers reach the studio, beside localhost and addresses.
+    "studio-hosts" Change::AtStart, studio_hosts: List<super::studio::HostNames> = List::new(Default::default());
+    /// The studio is served over TLS, with the same certificates and options as the tls-port.
+    "studio-tls" Change::AtStart, studio_tls: Switch = Switch::new(false);
+
     /// Where /metrics, /health and /ready are served over HTTP, as address:port; empty: nowhere.
     "metrics-addr" Change::AtStart, metrics_addr: Text =
         Text::checked("", "ADDR:PORT", paths::check_socket_address);

@@ -35,7 +35,7 @@ const SESSIONS_MAX: u64 = 1_000_000;
 pub(crate) struct Tls(ArcSwapOption<ServerConfig>);
 
 impl Tls {
-    /// Reads the files and the parameters, if there is a `tls-port`.
+    /// Reads the files and the parameters, if there is a `tls-port` or `studio-tls`.
     ///
     /// # Errors
     /// What is wrong, in words. The earlier certificates stay in use.
@@ -43,10 +43,14 @@ impl Tls {
         if settings.tls_replication.get() {
             client_config(settings)?;
         }
-        if settings.tls_port.get() != 0 {
+        if settings.tls_port.get() != 0 || settings.studio_tls.get() {
             self.0.store(Some(Arc::new(config(settings)?)));
         }
         Ok(())
+    }
+
+    pub(crate) fn current(&self) -> Option<Arc<ServerConfig>> {
+        self.0.load_full()
     }
 
     /// Begins TLS on a new connection. The handshake takes place as the transport is used.
@@ -56,7 +60,7 @@ impl Tls {
         client: Address,
         audit: &Arc<AuditLog>,
     ) -> io::Result<Box<dyn Transport>> {
-        let config = self.0.load_full().ok_or(io::ErrorKind::NotConnected)?;
+        let config = self.current().ok_or(io::ErrorKind::NotConnected)?;
         let connection = ServerConnection::new(config).map_err(io::Error::other)?;
         Ok(Box::new(TlsStream::new(socket, client, connection, Arc::clone(audit))))
     }

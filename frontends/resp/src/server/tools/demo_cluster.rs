@@ -20,7 +20,7 @@ use crate::server::program::show;
 pub(super) const TOOL: Tool = Tool {
     name: NAME,
     usage: "[--port FIRST] [--shards N] [--replicas N]",
-    summary: "Runs a cluster on this machine until Ctrl-C, and removes its data then.",
+    summary: "Runs a cluster on this machine until Ctrl-C, and removes its data then",
     details: "  --port FIRST  The port of the first server; the others follow [default: 7001]
   --shards N    Primaries [default: 3]
   --replicas N  Replicas of each [default: 1]

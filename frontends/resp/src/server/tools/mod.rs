@@ -1,15 +1,19 @@
-//! The tools of the program: `ferrokit-server NAME ARGUMENT...`. Each has a row in [`TOOLS`].
+//! The tools of the program: `ferrokit-server NAME ARGUMENT...`. Each has a row in [`TOOLS`] or
+//! [`CLIENTS`].
 
 mod address;
 mod arguments;
 mod cluster_backup;
 mod compare;
+#[cfg(feature = "studio")]
+mod demo;
 mod demo_cluster;
 mod export;
 mod import;
 mod progress;
 mod restore;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use ferrokit_engine::Result;
@@ -19,6 +23,8 @@ use self::arguments::Arguments;
 use super::program::show;
 
 const TOOLS: &[Tool] = &[
+    #[cfg(feature = "studio")]
+    demo::TOOL,
     import::TOOL,
     export::TOOL,
     compare::TOOL,
@@ -27,6 +33,24 @@ const TOOLS: &[Tool] = &[
     cluster_backup::restore::TOOL,
     demo_cluster::TOOL,
 ];
+
+const CLIENTS: &[Client] = &[
+    #[cfg(feature = "terminal")]
+    Client {
+        name: "cli",
+        summary: "Sends commands to a server, with completion and history",
+        run: ferrokit_terminal::cli,
+    },
+    #[cfg(feature = "terminal")]
+    Client { name: "top", summary: "Shows what a server does", run: ferrokit_terminal::top },
+];
+
+/// A tool that reads all its arguments itself: it has those of `redis-cli`, where `-h` is the host.
+pub(super) struct Client {
+    name: &'static str,
+    summary: &'static str,
+    pub(super) run: fn(Vec<OsString>) -> ExitCode,
+}
 
 /// A job other than serving.
 pub(super) struct Tool {
@@ -58,8 +82,15 @@ pub(super) fn named_by(arguments: &[Vec<u8>]) -> Option<(&'static Tool, &[Vec<u8
     Some((TOOLS.iter().find(|tool| tool.name.as_bytes() == name)?, rest))
 }
 
+pub(super) fn client_named_by(arguments: &[Vec<u8>]) -> Option<&'static Client> {
+    let name = arguments.first()?;
+    CLIENTS.iter().find(|client| client.name.as_bytes() == name)
+}
+
 /// The part of `--help` about the tools.
 pub(super) fn list() -> String {
-    let line = |tool: &Tool| format!("  {:<16} {}\n", tool.name, tool.summary);
-    format!("Tools, each with its own --help:\n{}", TOOLS.iter().map(line).collect::<String>())
+    let clients = CLIENTS.iter().map(|client| (client.name, client.summary));
+    let all = clients.chain(TOOLS.iter().map(|tool| (tool.name, tool.summary)));
+    let lines = String::from_iter(all.map(|(name, summary)| format!("  {name:<16} {summary}\n")));
+    format!("Tools, each with its own --help:\n{lines}")
 }

@@ -1,0 +1,51 @@
+//! Starts the studio, and gives it connections to this server.
+
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+
+use ferrokit_engine::Result;
+use ferrokit_studio::{Backend, Options, Studio};
+
+use crate::clients::address::Address;
+use crate::clients::client::Endpoints;
+use crate::commands::Services;
+
+/// `None` without a `studio-addr`.
+pub(super) fn start(services: &Arc<Services>) -> Result<Option<Studio>> {
+    let settings = &services.settings;
+    let Ok(address) = settings.studio_addr.to_text().parse() else { return Ok(None) };
+    let mut options = Options::new(address);
+    options.hosts.clone_from(&settings.studio_hosts.get().0);
+    let backend = Arc::new(ThisServer(Arc::clone(services)));
+    let studio = Studio::start(options, backend, &services.host.env)?;
+    tracing::info!(url = studio.url(), "the studio is served");
+    Ok(Some(studio))
+}
+
+struct ThisServer(Arc<Services>);
+
+impl Backend for ThisServer {
+    fn connect(&self, ends: ferrokit_studio::Endpoints) -> io::Result<UnixStream> {
+        let (of_studio, of_worker) = UnixStream::pair()?;
+        of_worker.set_nonblocking(true)?;
+        let ends = Endpoints {
+            peer: Address::Tcp(ends.peer),
+            local: Address::Tcp(ends.local),
+            descriptor: of_worker.as_raw_fd(),
+            is_of_studio: true,
+        };
+        self.0.listening.inner.add(of_worker, ends);
+        Ok(of_studio)
+    }
+
+    fn takes_any_password(&self, user: &[u8]) -> bool {
+        let user = self.0.access.users.get(user);
+        user.is_some_and(|user| user.permissions().is_open())
+    }
+
+    fn tls(&self) -> Option<Arc<rustls::ServerConfig>> {
+        self.0.listening.tls.current().filter(|_| self.0.settings.studio_tls.get())
+    }
+}

@@ -1,0 +1,131 @@
+// What is wrong with the server, in plain words.
+
+import type { Figures } from "../../server/info";
+import { toText } from "../../text/bytes";
+import { formatCount, formatSeconds, formatSize } from "../../text/format";
+import type { Sample } from "./samples";
+
+const NEARLY_FULL = 0.9;
+const REPLICA_LAG_BYTES_MAX = 64 << 20;
+const REPLICA_SILENCE_SECONDS_MAX = 10;
+const INTENDED_REFUSALS = ["replica", "read_only"];
+
+export interface Warning {
+  tone: "bad" | "warn";
+  title: string;
+  detail: string;
+}
+
+function* ofStorage(info: Figures): Generator<Warning> {
+  const causes = info.text("writes_refused_causes").match(/\w+/g) ?? [];
+  if (causes.some((cause) => !INTENDED_REFUSALS.includes(cause))) {
+    yield {
+      tone: "bad",
+      title: "The server refuses writes.",
+      detail: toText(info.text("writes_refused_reason")),
+    };
+  }
+  if (info.number("engine_damaged_blocks") > 0) {
+    yield {
+      tone: "bad",
+      title: "The engine has found damaged data.",
+      detail: "Fail over, restore a backup, or repair the store.",
+    };
+  }
+  if (info.text("aof_last_write_status") === "err") {
+    yield { tone: "bad", title: "The log cannot be written.", detail: "Check the disk." };
+  }
+  if (info.text("rdb_last_bgsave_status") === "err") {
+    yield {
+      tone: "bad",
+      title: "The last checkpoint has failed.",
+      detail: "The server's log says why.",
+    };
+  }
+  if (info.text("archive_last_status") === "err") {
+    yield {
+      tone: "bad",
+      title: "Uploads to the archive fail.",
+      detail: toText(info.text("archive_last_error")),
+    };
+  }
+}
+
+function* ofLimits(info: Figures): Generator<Warning> {
+  const memoryMax = info.number("maxmemory");
+  const evicts = info.text("maxmemory_policy") !== "noeviction";
+  if (memoryMax > 0 && !evicts && info.number("used_memory") > NEARLY_FULL * memoryMax) {
+    yield {
+      tone: "warn",
+      title: "The data is near its limit.",
+      detail: `At ${formatSize(memoryMax)}, the server refuses writes. Raise maxmemory, or delete keys.`,
+    };
+  }
+  if (info.number("connected_clients") > NEARLY_FULL * info.number("maxclients")) {
+    yield {
+      tone: "warn",
+      title: "Few connections are left.",
+      detail: `The server takes ${formatCount(info.number("maxclients"), "client")}.`,
+    };
+  }
+}
+
+function* ofCopies(info: Figures): Generator<Warning> {
+  if (info.text("master_link_status") === "down") {
+    const isSyncing = info.number("master_sync_in_progress") > 0;
+    const title = isSyncing
+      ? "This replica is copying its primary's data."
+      : "This replica has no link to its primary.";
+    yield {
+      tone: isSyncing ? "warn" : "bad",
+      title,
+      detail: toText(info.text("master_link_error")),
+    };
+  }
+  for (const [, replica] of info.records(/^slave\d+$/)) {
+    const name = `The replica at ${replica.text("ip")}:${replica.text("port")}`;
+    if (replica.text("state") === "online" && replica.number("lag") > REPLICA_SILENCE_SECONDS_MAX) {
+      yield {
+        tone: "warn",
+        title: `${name} is silent.`,
+        detail: `It has acknowledged nothing for ${formatSeconds(replica.number("lag"))}.`,
+      };
+    } else if (replica.number("lag_bytes") > REPLICA_LAG_BYTES_MAX) {
+      yield {
+        tone: "warn",
+        title: `${name} lags.`,
+        detail: `It is ${formatSize(replica.number("lag_bytes"))} behind.`,
+      };
+    }
+  }
+  for (const [name, pipeline] of info.records(/^pipeline_/)) {
+    if (pipeline.text("state") === "stalled") {
+      yield {
+        tone: "warn",
+        title: `The pipeline ${toText(name.replace("pipeline_", ""))} has stalled.`,
+        detail: "The page Topology says why.",
+      };
+    }
+  }
+}
+
+function* ofCluster(cluster: Figures): Generator<Warning> {
+  if (cluster.text("cluster_state") === "fail") {
+    yield {
+      tone: "bad",
+      title: "The cluster cannot serve all slots.",
+      detail: "The page Topology shows the shards.",
+    };
+  }
+  if (cluster.number("cluster_failed_nodes") > 0) {
+    yield {
+      tone: "warn",
+      title: `The cluster misses ${formatCount(cluster.number("cluster_failed_nodes"), "server")}.`,
+      detail: "The page Topology shows which.",
+    };
+  }
+}
+
+export function warningsOf({ info, cluster }: Sample): Warning[] {
+  return [...ofStorage(info), ...ofCluster(cluster), ...ofCopies(info), ...ofLimits(info)];
+}
