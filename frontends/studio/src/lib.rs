@@ -8,7 +8,7 @@
 //! | `listener` | the thread, and the connections of browsers |
 //! | `guard`, `attempts` | which requests are taken; how often a login may fail |
 //! | `routes`, `responses`, `assets` | the paths; what they answer; the files of the page |
-//! | `sessions`, `connection`, `replies` | who is logged in; their connections to the server; RESP3 |
+//! | `sessions`, `connection`, `replies` | the logins of users; their connections to the server; RESP3 |
 //! | `scan`, `analysis` | a page of keys or elements; the job that finds the largest keys and prefixes |
 
 #![forbid(unsafe_code)]

@@ -41,7 +41,7 @@ pub(crate) struct Site {
     sessions: Sessions,
 }
 
-/// A request of a user who is logged in.
+/// A request with a valid session.
 struct Call {
     session: Rc<Session>,
     permit: OwnedSemaphorePermit,

@@ -1,4 +1,4 @@
-//! [`Sessions`]: who is logged in, and the connections that each [`Session`] keeps between requests.
+//! [`Sessions`]: the logins of users, and the connections that each [`Session`] keeps between requests.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;

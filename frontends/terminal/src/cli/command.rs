@@ -15,7 +15,7 @@ const WITH_TEXT_REPLY: &[&str] = &[
     "memory doctor",
     "memory malloc-stats",
 ];
-/// After these, the server no longer sends one reply for each command.
+/// These break the rule that the server sends one reply for each command.
 const UNSUPPORTED: &[&str] = &["client reply off", "client reply skip", "psync", "sync"];
 const WITH_SECRET: &[&str] =
     &["acl setuser", "auth", "cluster forwarded", "sentinel config set", "sentinel set"];
