@@ -71,7 +71,7 @@ pub mod builtin {
 /// [`ValueType::list_steps`](types::ValueType::list_steps). Without them, a feed gets the whole
 /// payload of a value for each write.
 pub mod changes {
-    pub use ferrokit_redis::changes::{Item, Steps};
+    pub use ferrokit_redis::changes::{Change, Item, Steps};
 }
 
 /// Time and randomness. A module takes them from [`Store::env`](store::Store::env), so that a test

@@ -11,7 +11,7 @@
 //! | learning of changes | [`events`], [`follow`], [`waiters`], [`changes`], [`feeds`] |
 //! | what modules add | [`types`], [`commit`], [`records`] |
 //! | work beside commands | [`expiry`], [`eviction`], [`access`], [`read_ahead`], [`pace`] |
-//! | copies of data | [`dump`], [`rdb`], [`replica`], [`transfer`] |
+//! | copies of data | [`dump`], [`rdb`], [`replica`], [`transfer`], [`shared`] |
 //! | stored forms | [`keyspaces`], [`value`], [`paged_strings`] |
 //! | algorithms and syntax | [`bits`], [`hyperloglog`], [`lcs`], [`glob`], [`decimal`], [`integer`], [`score`] |
 //!
@@ -34,6 +34,7 @@ mod listeners;
 mod maintenance;
 pub mod rdb;
 pub mod replica;
+pub mod shared;
 pub mod store;
 mod tenants;
 pub mod transfer;
@@ -76,7 +77,9 @@ pub mod access {
 /// The record of changes: what a commit has done, by key and element. [`feeds`] and a
 /// [`Tap`](changes::Tap) read it. Without such a reader none is made.
 pub mod changes {
-    pub use crate::layout::changes::{Change, Changes, Item, Op, Steps, Subject};
+    pub use crate::layout::changes::{
+        Arithmetic, Change, Changes, Hints, Increment, Item, Op, Steps, Subject,
+    };
     pub use crate::listeners::readers::Tap;
     pub use crate::write_path::Cut;
 }

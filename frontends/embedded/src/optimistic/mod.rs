@@ -287,7 +287,7 @@ impl OptimisticTransaction {
         mvcc.check_expiry()?;
         let shrinks = written.only_removes();
         let mut guard = written.lock_reserved(store, kv.durability, reservation).await;
-        if store.is_recording()
+        if (store.is_recording() || store.has_shared_keys())
             && let Err(refusal) = boxed(guard.record(&mut mvcc)).await
         {
             guard.refused();

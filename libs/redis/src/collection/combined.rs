@@ -127,6 +127,7 @@ impl<'c> Collection<'c> {
         let mut collection = Self::new(db, key, kind);
         collection.lock().await;
         collection.read_head().await?;
+        collection.check_merge_rule()?;
         collection.begin_description();
         if collection.exists
             && let Some(claim) = collection.claim.as_mut().and_then(Claim::take_owned)
@@ -200,8 +201,11 @@ impl<'c> Collection<'c> {
             || self.has_detached_now;
         // Only the commit finds that a sorted set has nothing but detached members.
         let may_be_empty = self.is_empty() || self.has_detached() && self.kind == Type::SortedSet;
+        // An addition that changes nothing adds a step, but no bytes to the draft.
+        let has_long_steps = self.is_shared() && self.draft.description.steps.bytes() >= BYTES_MAX;
         !has_moved
             && !may_be_empty
+            && !has_long_steps
             && self.draft.page_count() < PAGES_MAX.min(limits.max_batch_ops / BATCH_SHARE)
             && self.draft.used_bytes() < BYTES_MAX.min(limits.max_batch_bytes / BATCH_SHARE)
     }

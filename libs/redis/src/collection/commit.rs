@@ -87,6 +87,7 @@ impl Collection<'_> {
     /// The engine's errors.
     pub(crate) async fn commit(&mut self) -> Result<()> {
         self.end_command();
+        self.check_mergeable()?;
         if self.defer_commit() {
             return Ok(());
         }
@@ -101,7 +102,8 @@ impl Collection<'_> {
         let pages = if self.keeps_pages() { self.draft.changed_pages().count() } else { 0 };
         let is_changed = self.draft.is_changed();
         if is_removed && !self.exists || !is_changed && self.draft.events.is_empty() {
-            return Ok(());
+            let is_told = !is_removed && self.has_shared_members();
+            return if is_told { self.commit_unchanged().await } else { Ok(()) };
         }
         let store = self.db.store;
         let key = self.key;
@@ -265,7 +267,10 @@ impl Collection<'_> {
     fn records_by_itself(&self) -> bool {
         let Self { db, key, .. } = self;
         let needs_record = db.store.coverage(db.keyspace, key).is_recorded;
+        // The replicator reads the new value of a module from the overlay.
+        let is_read = self.is_shared() && matches!(self.kind, Kind::Module(_));
         (self.is_wholly_described() || !needs_record)
+            && !is_read
             && !db.store.has_participant_for(db.keyspace, key)
     }
 
@@ -280,7 +285,7 @@ impl Collection<'_> {
             self.push_changes(&mut changes, None);
             let mut record = Record::new(store, readers, changes);
             record.shrinks = self.draft.head.change == Change::Removed || self.resize().is_removal;
-            record.seal(store.now()).await?;
+            record.seal(None).await?;
             self.write_directly(pages, Some(&mut record)).await
         })
     }

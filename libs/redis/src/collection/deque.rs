@@ -178,13 +178,19 @@ impl Deque {
         rank: usize,
         value: &[u8],
     ) -> Result<()> {
-        if rank < FRONT.len(collection) {
-            spill(collection, End::Front, FRONT.len(collection)).await?;
-        } else if rank > Self::len(collection) - BACK.len(collection) {
-            spill(collection, End::Back, BACK.len(collection)).await?;
-        }
+        spill_around(collection, rank).await?;
         let encoded = Element::new(&[], value).encode();
         MIDDLE.insert(collection, rank - FRONT.len(collection), &encoded, 1).await
+    }
+
+    /// Inserts an element whose key belongs before a rank.
+    pub(crate) async fn insert_with_key(
+        collection: &mut Collection<'_>,
+        rank: usize,
+        element: Element<'_>,
+    ) -> Result<()> {
+        spill_around(collection, rank).await?;
+        MIDDLE.put(collection, element.key, element.value).await.map(drop)
     }
 
     /// Visits and removes up to `count` elements without keys. Returns how many there were.
@@ -283,6 +289,16 @@ fn splice_buffer(
     let buffer = &mut collection.draft.header.sections[end.buffer().0];
     buffer.count = buffer.count.saturating_add_signed(added);
     buffer.weight = buffer.len;
+}
+
+/// Empties the buffer into which an insertion before a rank would fall.
+async fn spill_around(collection: &mut Collection<'_>, rank: usize) -> Result<()> {
+    if rank < FRONT.len(collection) {
+        spill(collection, End::Front, FRONT.len(collection)).await?;
+    } else if rank > Deque::len(collection) - BACK.len(collection) {
+        spill(collection, End::Back, BACK.len(collection)).await?;
+    }
+    Ok(())
 }
 
 /// Moves the innermost elements of a buffer to the tree.

@@ -29,6 +29,13 @@ impl Collection<'_> {
         self.draft.description.is_on
     }
 
+    /// Whether the replicator gets the steps. Only then may they have hidden items. It is `false` in a
+    /// join, and for a value that is recorded whole.
+    #[inline]
+    pub(crate) fn is_shared(&self) -> bool {
+        self.draft.description.is_shared
+    }
+
     /// Whether a feed wants the elements as they were.
     #[inline]
     pub(crate) fn wants_old_values(&self) -> bool {
@@ -109,18 +116,20 @@ impl Collection<'_> {
         let description = &mut self.draft.description;
         description.is_told = true;
         if description.steps.bytes() > DESCRIBED_BYTES_MAX {
-            description.give_up();
+            description.break_off();
         }
     }
 
     /// Follows the read of the head. The key is locked.
     #[inline]
     pub(super) fn begin_description(&mut self) {
-        let coverage = self.db.store.coverage(self.db.keyspace, self.key);
+        let coverage = self.db.coverage(self.key);
         if coverage.is_recorded {
             let changes_before = self.draft.changes();
             let description = &mut self.draft.description;
             description.is_on = true;
+            description.is_cleared = false;
+            description.is_shared = coverage.is_shared;
             description.wants_old_values = coverage.wants_old_values;
             description.expire_at = self.expire_at;
             description.is_told = false;
@@ -140,6 +149,7 @@ impl Collection<'_> {
         if changes != description.changes_before && !description.is_told && !is_empty {
             description.give_up();
         }
+        description.is_cleared |= is_empty && !description.is_told;
         description.steps.close();
         description.is_told = false;
         description.changes_before = changes;
@@ -160,9 +170,11 @@ impl Collection<'_> {
         subject.key_type = Some(self.kind.into());
         subject.expire_at = self.expire_at;
         subject.had_expiry = description.expire_at.is_some();
+        subject.hints.was_absent = self.is_shared() && !self.exists;
         out.reserve(Subject::BYTES_BESIDE_KEY + self.key.len() + description.steps.bytes());
         subject.push_steps(out, &description.steps);
         if self.draft.head.change == Change::Removed {
+            subject.hints.is_emptied = self.is_shared() && !description.is_cleared;
             push_removal(out, subject, cause, &[]);
             return None;
         }

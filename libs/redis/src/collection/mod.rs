@@ -31,6 +31,7 @@ mod resident;
 mod rewriting;
 pub(crate) mod scored;
 pub(crate) mod sections;
+mod shared;
 mod snapshot;
 mod table;
 #[cfg(test)]
@@ -251,6 +252,7 @@ impl<'c> Collection<'c> {
 
     /// Makes the commit remove the key. Nothing but the commit may follow.
     pub(crate) fn clear(&mut self) {
+        self.draft.description.is_cleared = true;
         self.draft.header.sections = Default::default();
         self.draft.header.detached = 0;
         self.draft.header.deadline = None;
@@ -258,6 +260,12 @@ impl<'c> Collection<'c> {
 
     pub(crate) fn key(&self) -> &'c [u8] {
         self.key
+    }
+
+    /// See [`Db::is_shared`].
+    #[inline]
+    pub(crate) fn has_shared_key(&self) -> bool {
+        self.db.is_shared(self.key)
     }
 
     /// The earliest expiry of a hash's fields.

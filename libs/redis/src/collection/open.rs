@@ -131,6 +131,7 @@ impl Db<'_> {
         let mut collection = Collection::new(db, key, kind.into());
         collection.lock().await;
         collection.read_head().await?;
+        collection.check_merge_rule()?;
         collection.begin_description();
         Ok(collection)
     }
@@ -149,7 +150,7 @@ impl Db<'_> {
         }
         let mut collection = Collection::new(db, key, kind.into());
         collection.lock().await;
-        let read = collection.read_head().await;
+        let read = collection.read_head().await.and_then(|()| collection.check_merge_rule());
         collection.begin_description();
         collection.db.looked_up(key, collection.exists);
         read.map(|()| collection)
@@ -167,6 +168,7 @@ impl Db<'_> {
         let mut collection = Collection::new(self.at(self.keyspace), key, kind.into());
         collection.lock().await;
         collection.check_no_feed()?;
+        collection.check_merge_rule()?;
         let mut look = |parts: Parts<'_>| collection.replaced_id = Header::pages_in(parts);
         let exists = collection.db.peek_entry_parts(key, &[Header::SPAN], &mut look).await;
         collection.exists = unless_damaged(exists)?.unwrap_or(true);

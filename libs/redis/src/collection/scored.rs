@@ -22,7 +22,7 @@ use super::deque::End;
 use super::table::Table;
 use super::tree::Tree;
 use crate::concurrency::Boxed;
-use crate::layout::changes::Item;
+use crate::layout::changes::{Arithmetic, Increment, Item};
 use crate::layout::element::Element;
 use crate::layout::header::Encoding;
 use crate::store::settings::EncodingLimit;
@@ -234,6 +234,25 @@ pub(crate) async fn put(
         );
     }
     Ok(())
+}
+
+/// Tells the replicator of a member that is added with the score that it has.
+#[inline]
+pub(crate) fn describe_unchanged(set: &mut Collection<'_>, member: &[u8], score: f64) {
+    if set.is_shared() {
+        set.describe_unchanged("zadd", member, &text_of(score));
+    }
+}
+
+/// Tells the replicator that the next score is a sum.
+#[inline]
+pub(crate) fn describe_increment(set: &mut Collection<'_>, old: Option<f64>, delta: f64) {
+    if set.is_shared() {
+        let old = old.map(text_of);
+        let amount = &text_of(delta);
+        let increment = Increment { arithmetic: Arithmetic::Score, amount, old: old.as_deref() };
+        set.describe("zadd", &[], &[Item::Increment(increment)]);
+    }
 }
 
 fn text_of(score: f64) -> Vec<u8> {

@@ -60,6 +60,7 @@ impl Db<'_> {
         told: Option<KeyspaceId>,
     ) -> Result<()> {
         if self.overlay.is_some()
+            && !databases.iter().any(|database| self.store.shares_any(*database))
             && !self.store.is_recording()
             && let Some(listed) = self.keys_if_few(databases).await?
             && let Some(overlay) = self.overlay.as_deref_mut()
@@ -73,6 +74,7 @@ impl Db<'_> {
         }
         let mut scope = self.begin(KeySet::all()).await;
         let mut db = self.within(&mut scope);
+        db.store.check_none_shared(databases)?;
         db.flush_records(databases).await?;
         let feeds = KeptFeeds::of(&mut db, databases).await?;
         if let Some(overlay) = db.overlay.as_deref_mut()
@@ -134,6 +136,7 @@ impl Db<'_> {
     pub async fn swap(&mut self, a: KeyspaceId, b: KeyspaceId) -> Result<()> {
         let mut scope = self.begin(KeySet::all()).await;
         let mut db = self.within(&mut scope);
+        db.store.check_none_shared(&[a, b])?;
         let feeds = KeptFeeds::of(&mut db, &[a, b]).await?;
         feeds.check_swap(&mut db, [a, b]).await?;
         if let Some(overlay) = db.overlay.as_deref_mut()

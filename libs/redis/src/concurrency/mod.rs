@@ -16,4 +16,4 @@ use ferrokit_protocol::refusal::Result;
 ///
 /// Every crate that awaits an `async fn` compiles its body again, with all that it awaits. A function
 /// that returns this type is compiled once.
-pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
+pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;

@@ -6,10 +6,11 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::strings::{Edit, StringEntry};
 use crate::algorithms::hyperloglog::{Encoding, HyperLogLog, Union, View};
-use crate::db::{Db, ManyVisitor};
+use crate::db::{Counting, Db, Intent, ManyVisitor};
 use crate::listeners::events::Event;
 
 const PF_ADD: Event = Event::string("pfadd");
+const RAISING: &Intent = &Intent::counting(Counting::Registers);
 
 /// Unites the visited HyperLogLogs. The first refusal in the order of the keys counts.
 struct UnionVisitor {
@@ -55,6 +56,7 @@ impl Db<'_> {
     pub async fn pf_add(&mut self, key: &[u8], elements: &[&[u8]]) -> Result<bool> {
         let bytes_max = self.store().sparse_sketch_bytes_max();
         let is_changed = self
+            .intending(RAISING)
             .edit_string(key, |current, out| {
                 if let Some(current) = current {
                     let view = View::of(current)?;
@@ -93,7 +95,7 @@ impl Db<'_> {
             return Ok(uniting.finish()?.count());
         };
         let mut cached = Ok(None);
-        let may_cache = !self.store.is_replica();
+        let may_cache = !self.store.is_replica() && !self.store.shares(self.keyspace, key);
         let mut look = |bytes: &[u8]| {
             cached = View::of(bytes).and_then(|view| match view.cached_cardinality() {
                 None if !may_cache => view.count().map(Some),
@@ -142,13 +144,14 @@ impl Db<'_> {
                 return Err(refusal);
             }
         };
-        db.edit_string(destination, |current, out| {
-            let mut sketch = HyperLogLog::of(current)?;
-            union.merge_into(&mut sketch, bytes_max)?;
-            out.extend(sketch.as_bytes());
-            Ok(Edit::Put(()))
-        })
-        .await?;
+        db.intending(RAISING)
+            .edit_string(destination, |current, out| {
+                let mut sketch = HyperLogLog::of(current)?;
+                union.merge_into(&mut sketch, bytes_max)?;
+                out.extend(sketch.as_bytes());
+                Ok(Edit::Put(()))
+            })
+            .await?;
         db.happened(PF_ADD, destination);
         self.commit(scope).await
     }
@@ -158,6 +161,9 @@ impl Db<'_> {
     /// # Errors
     /// `WRONG_TYPE`, those of a string that is no HyperLogLog; the engine's errors.
     pub async fn pf_make_dense(&mut self, key: &[u8]) -> Result<Option<bool>> {
+        if self.is_shared(key) {
+            return Err(self.store.no_merge("the regions choose the encoding of a shared key"));
+        }
         self.edit_string(key, |current, out| {
             let Some(current) = current else { return Ok(Edit::Keep(None)) };
             if View::of(current)?.encoding() == Encoding::Dense {

@@ -266,6 +266,7 @@ pub(crate) async fn add_all(set: &mut Collection<'_>, members: &[&[u8]]) -> Resu
         set.pace(done).await;
         if set.encoding() != Encoding::Large {
             if MEMBERS.contains(set, member).await? {
+                set.describe_unchanged("sadd", member, &[]);
                 continue;
             }
             let number = parse_integer(member).filter(|_| set.encoding() == Encoding::Intset);
@@ -281,6 +282,8 @@ pub(crate) async fn add_all(set: &mut Collection<'_>, members: &[&[u8]]) -> Resu
         }
         if MEMBERS.put(set, member, &[]).await? {
             set.describe("sadd", &[], &[Item::Added(member)]);
+        } else {
+            set.describe_unchanged("sadd", member, &[]);
         }
     }
     // A member that was there has been written again.

@@ -9,13 +9,14 @@ use ferrokit_protocol::refusal::{Result, unless_damaged};
 use super::Db;
 use super::write::{Decision, Existence, Target};
 use crate::concurrency::Boxed;
-use crate::layout::changes::{Item, Op, Subject, push_step, push_string};
+use crate::layout::changes::{Audience, Item, Op, Subject, push_step, push_string};
 use crate::layout::header::Header;
 use crate::layout::keyspaces::is_database;
 use crate::layout::kind::Kind;
 use crate::layout::paged_strings::StringHead;
 use crate::layout::type_name::KeyType;
 use crate::layout::value::{FIRST_MARK, Value};
+use crate::listeners::readers::Coverage;
 use crate::write_path::{Change, Overlay, WriteStamp};
 
 /// The edit of a string up to this length is described by the whole string.
@@ -52,12 +53,16 @@ struct Before {
     stamp: Option<WriteStamp>,
     /// Encoded items, if a feed wants the old value.
     old_value: Vec<u8>,
-    feeds: usize,
+    coverage: Coverage,
+    /// The string of a shared key that is incremented.
+    counter: Option<Vec<u8>>,
 }
 
 /// How a write has changed a value.
 #[derive(Clone, Copy)]
 enum Written<'a> {
+    /// Without a look at the old value.
+    Put,
     Whole,
     Edited(Splices<'a>),
 }
@@ -65,9 +70,9 @@ enum Written<'a> {
 impl Db<'_> {
     /// Whether a write must take the way of this module. Its key need not have a reader.
     #[inline]
-    pub(super) fn describes_writes(&self) -> bool {
+    pub(super) fn describes_writes(&self, key: &[u8]) -> bool {
         self.overlay.as_deref().is_some_and(|it| !it.described.is_within_write)
-            && self.store.is_recording()
+            && (self.store.is_recording() || self.is_shared(key))
             && is_database(self.keyspace)
     }
 
@@ -81,7 +86,7 @@ impl Db<'_> {
         Box::pin(async move {
             let before = self.begin_write(key, true).await?;
             let existed = self.put_quietly(key, stored, expire_at, existence).await;
-            self.end_write(key, before, Written::Whole, existed).await
+            self.end_write(key, before, Written::Put, existed).await
         })
     }
 
@@ -146,7 +151,7 @@ impl Db<'_> {
     /// # Errors
     /// If one of the keys is a feed.
     pub(crate) fn begin_rename(&mut self, from: &[u8], to: &[u8], stored: &[u8]) -> Result<bool> {
-        if !self.describes_writes() {
+        if !self.describes_writes(from) {
             return Ok(false);
         }
         let database = self.keyspace;
@@ -158,6 +163,8 @@ impl Db<'_> {
             && self.overlay.as_deref().is_some_and(may_describe)
             // An optimistic transaction holds no key yet, so the readers may change.
             && self.base.is_none()
+            // Another region may have another value under the old name.
+ && !self.is_shared(from) && !self.is_shared(to)
             && self.store.readers().know_renamed(database, from, to);
         self.set_within_write(is_one_change);
         Ok(is_one_change)
@@ -207,12 +214,17 @@ impl Db<'_> {
     async fn begin_write(&mut self, key: &[u8], replaces: bool) -> Result<Option<Before>> {
         let Self { store, keyspace, .. } = *self;
         store.check_no_feed(keyspace, key)?;
-        let coverage = store.coverage(keyspace, key);
+        let coverage = self.coverage(key);
+        if coverage.is_shared {
+            self.check_room_to_describe()?;
+        }
         let may_describe = self.overlay.as_deref().is_some_and(|it| it.may_describe(keyspace, key));
         let mut before = None;
         // An optimistic transaction learns the old value when its commit holds the key.
         let waits_for_commit = coverage.wants_old_values && self.base.is_some();
         if coverage.is_recorded && may_describe && !waits_for_commit {
+            let is_counted = coverage.is_shared && self.intent.counting.is_some();
+            let counter = if is_counted { self.hold_counter(key).await? } else { None };
             let state = self.key_state(key).await?;
             let is_short = |it: KeyState| it.stored_len <= WHOLE_STRING_BYTES_MAX;
             let shows_old =
@@ -223,7 +235,7 @@ impl Db<'_> {
                     store.lookups().old_value(store, overlay, (keyspace, key), self.tally).await?;
             }
             let stamp = self.write_stamp(key);
-            before = Some(Before { state, stamp, old_value, feeds: coverage.feeds });
+            before = Some(Before { state, stamp, old_value, coverage, counter });
         }
         self.set_within_write(true);
         Ok(before)
@@ -280,7 +292,10 @@ impl Db<'_> {
         subject.op = if kept.is_some() { Op::Update } else { Op::Create };
         subject.key_type = Some(new.key_type);
         subject.expire_at = new.expire_at;
-        let piece_bytes = self.store.piece_bytes_max(before.feeds);
+        if before.coverage.is_shared {
+            self.describe_for_replicator(&mut subject, before, written, out).await?;
+        }
+        let piece_bytes = self.store.piece_bytes_max(before.coverage.feeds);
         match written {
             Written::Edited(splices) if kept.is_some() && splices.as_bytes().is_empty() => {
                 if subject.had_expiry || new.expire_at.is_some() {
@@ -306,6 +321,28 @@ impl Db<'_> {
             }
         }
         Ok(Some(subject.key_type))
+    }
+
+    /// Gives the subject its hints. An increment gets a change of its own, because the other readers
+    /// may get several or none.
+    async fn describe_for_replicator(
+        &mut self,
+        subject: &mut Subject<'_>,
+        before: &Before,
+        written: Written<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<()> {
+        subject.hints.was_absent = before.state.is_none();
+        subject.hints.sets_lifetime = match written {
+            Written::Put => self.intent.sets_lifetime.unwrap_or(true),
+            _ => self.intent.chooses(before.state.and_then(|it| it.expire_at), subject.expire_at),
+        };
+        let Some(counting) = self.intent.counting else { return Ok(()) };
+        let Some(new) = self.copy_string(subject.key).await? else { return Ok(()) };
+        subject.hints.audience = Audience::Replicator;
+        counting.push(out, *subject, before.counter.as_deref(), &new)?;
+        subject.hints.audience = Audience::Others;
+        Ok(())
     }
 }
 
@@ -346,7 +383,7 @@ fn push_ranges(
         let start = splice.offset.saturating_sub(mark_len);
         for (offset, piece) in (start..).step_by(piece_bytes).zip(pieces) {
             subject.push(out, "setrange", &[Item::Put(offset.to_string().as_bytes(), piece)]);
-            subject.op = Op::Update;
+            subject = subject.continued();
         }
     }
 }

@@ -13,6 +13,7 @@
 
 pub(crate) mod described;
 mod inside;
+mod intent;
 pub(crate) mod orphan;
 pub(crate) mod ownership;
 mod paged;
@@ -21,12 +22,15 @@ mod read;
 pub(crate) mod reclaim;
 mod recorded_puts;
 mod replacement;
+pub(crate) mod shared;
+mod shared_counters;
 mod sweeps;
 mod write;
 
 use ferrokit_engine::{Durability, KeyspaceId, KvRead, UnixMillis, WriteOptions};
 use ferrokit_protocol::refusal::{Refusal, Result};
 
+pub(crate) use self::intent::{Counting, Intent};
 pub use self::plain_puts::{PLAIN_BYTES_MAX, PLAIN_PUTS_MAX, PlainPut};
 pub(crate) use self::read::whole;
 pub use self::read::{KeyInfo, ManyVisitor};
@@ -57,6 +61,7 @@ pub struct Db<'s> {
     pub(crate) wakes_waiters: bool,
     /// `None` uses the store's durability.
     pub(crate) durability: Option<Durability>,
+    intent: &'s Intent,
     /// The views that are made from this one share nothing.
     pub(crate) sharing: Sharing<'s>,
 }
@@ -80,6 +85,7 @@ impl<'s> Db<'s> {
             tells_of_misses: true,
             wakes_waiters: true,
             durability: None,
+            intent: &Intent::NONE,
             sharing: Sharing::None,
         }
     }
@@ -208,6 +214,7 @@ impl<'s> Db<'s> {
             tells_of_misses: self.tells_of_misses,
             wakes_waiters: self.wakes_waiters,
             durability: self.durability,
+            intent: self.intent,
             sharing: Sharing::None,
         }
     }
@@ -386,6 +393,7 @@ impl<'s> Db<'s> {
             tells_of_misses: self.tells_of_misses,
             wakes_waiters: self.wakes_waiters,
             durability: self.durability,
+            intent: self.intent,
             sharing: Sharing::None,
         }
     }

@@ -96,7 +96,8 @@ impl<'s> Db<'s> {
     fn records_any(&self, puts: &[PlainPut<'_>]) -> bool {
         let is_recorded =
             |put: &PlainPut<'_>| self.store.coverage(self.keyspace, put.key).is_recorded;
-        self.store.is_recording() && puts.iter().any(is_recorded)
+        (self.store.is_recording() || self.store.shares_any(self.keyspace))
+            && puts.iter().any(is_recorded)
     }
 
     /// Like [`try_put_together`](Self::try_put_together) for one string, if its change is recorded.

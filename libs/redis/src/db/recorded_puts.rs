@@ -34,7 +34,7 @@ impl Db<'_> {
             let readers = store.readers();
             let Some(changes) = self.describe_puts(&readers, puts).await? else { return Ok(false) };
             let mut record = Record::new(store, readers, changes);
-            record.seal(store.now()).await?;
+            record.seal(None).await?;
             let names = claim.keys().iter().map(|it| (it.hash, keyspace, &*it.key));
             let under_way = store.stripes().write_claimed(names);
             let written = self.write_puts(puts, &mut record).await.map_err(Refusal::from);
@@ -63,7 +63,7 @@ impl Db<'_> {
         Claimed::of(order.into_iter().map(name_of).collect())
     }
 
-    async fn write_puts(
+    pub(super) async fn write_puts(
         &mut self,
         puts: &[PlainPut<'_>],
         record: &mut Record<'_>,
@@ -101,7 +101,8 @@ impl Db<'_> {
             store.engine().prefetch(keyspace, &keys);
         }
         for (index, put) in puts.iter().enumerate() {
-            let coverage = readers.coverage(keyspace, put.key);
+            let is_in_scope = store.is_in_shared_scope(keyspace, put.key);
+            let coverage = readers.coverage(keyspace, put.key).shared_if(is_in_scope);
             if coverage.is_feed
                 || coverage.wants_old_values
                 || readers.failure.is_some()
@@ -114,7 +115,8 @@ impl Db<'_> {
             let mut subject = Subject::new(Op::Update, keyspace, put.key);
             subject.key_type = Some(KeyType::STRING);
             subject.expire_at = put.expire_at;
-            // To a tap it makes no difference what the key has held.
+            subject.hints.sets_lifetime = coverage.is_shared;
+            // To a tap and a replicator it makes no difference what the key has held.
             if coverage.feeds > 0 {
                 let earlier = puts[..index].iter().rfind(|it| it.key == put.key);
                 let old = match earlier {

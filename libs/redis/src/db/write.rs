@@ -75,6 +75,7 @@ impl<'s> Db<'s> {
         stored: &[u8],
         expire_at: Option<UnixMillis>,
     ) -> Result<()> {
+        self.check_shareable(key, stored)?;
         self.put_quietly(key, stored, expire_at, Existence::Ignored).await?;
         self.store.schedule_fields_of(self.keyspace, key, stored);
         self.notify(Event::NEW, key);
@@ -91,7 +92,7 @@ impl<'s> Db<'s> {
         if self.store.is_too_long(key) {
             return Err(self.store.too_long(key));
         }
-        if self.describes_writes() {
+        if self.describes_writes(key) {
             return self.put_described(key, (stored, expire_at), existence).await;
         }
         note_bytes(stored.len());
@@ -137,7 +138,7 @@ impl<'s> Db<'s> {
     /// # Errors
     /// The engine's errors.
     pub async fn remove(&mut self, key: &[u8]) -> Result<bool> {
-        if self.describes_writes() {
+        if self.describes_writes(key) {
             return self.remove_described(key, true).await;
         }
         let mut id = None;
@@ -163,7 +164,7 @@ impl<'s> Db<'s> {
 
     /// Like [`remove`](Self::remove), for a value whose pages stay in use.
     pub(crate) async fn remove_value(&mut self, key: &[u8]) -> Result<bool> {
-        if self.describes_writes() {
+        if self.describes_writes(key) {
             return self.remove_described(key, false).await;
         }
         let hash = KeyHash::of(self.keyspace, key);
@@ -223,7 +224,7 @@ impl<'s> Db<'s> {
             self.refuse_too_long(key, change(None, &mut Vec::new()))?;
             return Ok(Decision::NONE);
         }
-        if self.describes_writes() {
+        if self.describes_writes(key) {
             return self.update_described(key, change).await;
         }
         let hash = KeyHash::of(self.keyspace, key);
@@ -331,7 +332,7 @@ impl<'s> Db<'s> {
         if self.store.is_too_long(key) {
             return self.refuse_too_long(key, change(None, &mut Edit::new()));
         }
-        if self.describes_writes() {
+        if self.describes_writes(key) {
             return self.edit_described(target, key, spans, change).await;
         }
         let hash = KeyHash::of(self.keyspace, key);

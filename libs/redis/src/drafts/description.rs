@@ -13,11 +13,15 @@ pub(crate) struct Description {
     /// Whether the key has a reader, and the steps say all that was done so far.
     pub(crate) is_on: bool,
     pub(crate) wants_old_values: bool,
+    /// Whether the replicator gets the steps.
+    pub(crate) is_shared: bool,
     pub(crate) steps: Steps,
     /// The key's expiry when it was opened.
     pub(crate) expire_at: Option<UnixMillis>,
     /// Whether the present command has described anything.
     pub(crate) is_told: bool,
+    /// Whether a command has removed the last elements, and no step names them.
+    pub(crate) is_cleared: bool,
     /// The draft's count of changes when that command began.
     pub(crate) changes_before: u64,
 }
@@ -26,6 +30,14 @@ impl Description {
     /// Ends the description. A commit then records the whole value, if the key has a reader.
     #[inline]
     pub(crate) fn give_up(&mut self) {
+        self.is_shared = false;
+        self.break_off();
+    }
+
+    /// Like [`give_up`](Self::give_up), but the commit of a shared key is refused. A whole value
+    /// would undo what other regions do to its elements.
+    #[inline]
+    pub(crate) fn break_off(&mut self) {
         if !self.is_on {
             return;
         }

@@ -9,7 +9,7 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 use super::definitions::{FEEDS_MAX, check_options};
 use super::reading::read_lease;
 use crate::layout::feeds::{Definitions, FEEDS_BYPASSED_KEY, FEEDS_KEY, Feed};
-use crate::layout::journal::{LEASE_KEY, PROGRESS_KEY, Progress, damaged};
+use crate::layout::journal::{LEASE_KEY, OPERATION, PROGRESS_KEY, Progress, damaged};
 use crate::layout::keyspaces::{JOURNAL, METADATA, is_database};
 use crate::layout::type_name::KeyType;
 use crate::layout::value::Type;
@@ -25,8 +25,11 @@ impl Store {
     /// When they are opened next, here or in a copy, each begins a new snapshot.
     ///
     /// # Errors
-    /// The engine's errors.
+    /// `NOMERGE` if the data belong to a region, which must lack no write; the engine's errors.
     pub async fn bypass_feeds(&self) -> Result<()> {
+        if self.has_region_record().await? {
+            return Err(self.no_merge("the data of a region cannot follow Redis"));
+        }
         if self.feeds().await?.is_empty() {
             return Ok(());
         }
@@ -57,7 +60,7 @@ impl Store {
             return Ok(());
         }
         let (lease, mut definitions) = parse_exported(exported)?;
-        self.check_recordable()?;
+        self.check_recordable(OPERATION)?;
         let mut batch = WriteBatch::new();
         let own_lease = read_lease(self).await?;
         if own_lease.is_none() {

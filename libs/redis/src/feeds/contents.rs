@@ -97,6 +97,10 @@ async fn record_whole(
         }
     };
     subject.had_expiry = old_type.is_some();
+    if record.is_captured {
+        subject.hints.was_absent = old_type.is_none();
+        subject.hints.sets_lifetime = true;
+    }
     let db = store.db(name.keyspace, ClientId::default(), tally).unnoticed();
     let mut db = match base {
         Some(base) => db.upon(base, store.now(), overlay),

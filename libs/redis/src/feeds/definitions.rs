@@ -53,7 +53,7 @@ impl<'s> Db<'s> {
         start: FeedStart,
     ) -> Result<()> {
         let Self { store, keyspace: database, .. } = *self;
-        store.check_recordable()?;
+        store.check_recordable(OPERATION)?;
         check_options(&options)?;
         let mut change = self.begin_feed_change().await?;
         if change.index_of(database, name).is_ok() {
@@ -341,6 +341,7 @@ impl Store {
         if !self.has_keyspace(DEADLINES) {
             return Ok(());
         }
+        self.load_membership().await?;
         // A store that has never had a feed has no journal.
         let entry = match self.engine().get(METADATA, FEEDS_KEY).await.map_err(Refusal::from) {
             Err(it)
@@ -399,7 +400,7 @@ impl Store {
     }
 
     /// A flush must be atomic with its record, and that needs the spares.
-    pub(super) fn check_recordable(&self) -> Result<()> {
+    pub(crate) fn check_recordable(&self, operation: &'static str) -> Result<()> {
         let why = if self.evicts_by_itself() {
             "an engine with a data_limit evicts keys unnoticed: use maxmemory".to_owned()
         } else if !self.has_keyspace(KeyspaceId(SPARES.end - 1)) {
@@ -407,6 +408,6 @@ impl Store {
         } else {
             return Ok(());
         };
-        Err(Error::unsupported(OPERATION, why).into())
+        Err(Error::unsupported(operation, why).into())
     }
 }

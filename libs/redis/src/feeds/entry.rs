@@ -85,6 +85,7 @@ impl<'a> EntryFields<'a> {
                 Item::Before(name, value) => self.add_named(b"before.", name, value),
                 Item::BeforeValue(value) => self.add(b"before", value),
                 Item::Note(name, value) => self.add(name, value),
+                Item::Hidden(..) | Item::Unchanged(..) | Item::Increment(_) => {}
             }
         }
     }

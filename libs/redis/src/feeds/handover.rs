@@ -13,6 +13,7 @@ use crate::concurrency::reservation::Selection;
 use crate::layout::feeds::Feed;
 use crate::layout::handover::{FeedCut, Handover};
 use crate::layout::journal::Listing;
+use crate::layout::journal::OPERATION;
 use crate::listeners::events::ClientId;
 use crate::store::Store;
 use crate::write_path::Tally;
@@ -85,7 +86,7 @@ impl Store {
         arrives: &Selection,
         tally: &mut Tally,
     ) -> Result<()> {
-        self.check_recordable()?;
+        self.check_recordable(OPERATION)?;
         let mut db = self.db(DATABASE, ClientId::default(), tally).unnoticed();
         let mut change = db.begin_feed_change().await?;
         // A store without feeds that was opened during the move has not scheduled its deadlines.

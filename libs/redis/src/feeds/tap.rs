@@ -6,6 +6,7 @@ use ferrokit_engine::KeyspaceId;
 use ferrokit_protocol::refusal::Result;
 
 use crate::layout::changes::{Op, Subject};
+use crate::layout::journal::OPERATION;
 use crate::listeners::events::ClientId;
 use crate::listeners::readers::Tap;
 use crate::store::Store;
@@ -23,7 +24,7 @@ impl Store {
     pub async fn set_tap(&self, tap: Option<Arc<dyn Tap>>) -> Result<()> {
         let _all_keys = Transaction::begin(self, KeySet::all()).await;
         if tap.is_some() {
-            self.check_recordable()?;
+            self.check_recordable(OPERATION)?;
             if self.recording().lookups.get().is_none() {
                 self.load_feeds().await?;
             }

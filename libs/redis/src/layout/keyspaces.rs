@@ -13,6 +13,9 @@
 //! | 23 | [`JOURNAL`] |
 //! | 24 | [`DEADLINES`] |
 //! | 25 | [`TENANTS`] |
+//! | 26 | [`SHADOWS`] |
+//! | 27 | [`POSITIONS`] |
+//! | 28 | [`REGION`] |
 //! | 32 to 47 | [`SPARES`] |
 //! | 48 to 255 | what is [allotted](crate::Store::allot_keyspace) to modules and hooks |
 //! | 256 to 511 | [`TWINS`] |
@@ -26,6 +29,7 @@
 use std::ops::{Range, RangeInclusive};
 
 use ferrokit_engine::{Change, Delta, KeyspaceId, PartitionId};
+use smallvec::SmallVec;
 
 /// The number of databases, if the engine has as many keyspaces. Database *n* is keyspace *n*.
 pub const DATABASES: u32 = 16;
@@ -50,6 +54,12 @@ pub const JOURNAL: KeyspaceId = KeyspaceId(23);
 pub const DEADLINES: KeyspaceId = KeyspaceId(24);
 /// The catalog of the tenants, each of which has all these keyspaces again in a partition.
 pub const TENANTS: KeyspaceId = KeyspaceId(25);
+/// What regions need to merge the shared keys that have changed lately. See [`side_key`].
+pub const SHADOWS: KeyspaceId = KeyspaceId(26);
+/// The names that the elements of shared lists have in all regions. See [`side_key`].
+pub const POSITIONS: KeyspaceId = KeyspaceId(27);
+/// The record of the store's region, and the log of its commits.
+pub const REGION: KeyspaceId = KeyspaceId(28);
 /// One keyspace for each database that a transaction flushes. They are empty between commits.
 pub const SPARES: Range<u32> = 32..32 + DATABASES;
 pub(crate) const ALLOTTED: RangeInclusive<u8> = 48..=255;
@@ -58,12 +68,39 @@ pub const TWINS: Range<u32> = 256..512;
 /// The last keyspace that holds data.
 pub(crate) const LAST: KeyspaceId = KeyspaceId(*ALLOTTED.end() as u32);
 
+/// The key of the record of the store's region, in [`REGION`].
+pub const REGION_RECORD_KEY: &[u8] = b"record";
+/// The key of such a record that has come with a file, and so without shadows.
+pub const RESTORED_REGION_KEY: &[u8] = b"restored";
 pub(crate) const ALLOTMENTS_KEY: &[u8] = b"keyspaces";
 
 /// Whether a keyspace is a database.
 #[inline]
 pub const fn is_database(keyspace: KeyspaceId) -> bool {
     keyspace.0 < DATABASES
+}
+
+/// The name of an entry in [`SHADOWS`] or [`POSITIONS`]: `key part (16 × part_len + database)`. Such
+/// entries are written under the lock of their key, and move with it. `part` has up to 15 bytes.
+#[inline]
+pub fn side_key(database: KeyspaceId, key: &[u8], part: &[u8]) -> SmallVec<[u8; 64]> {
+    debug_assert!(is_database(database) && part.len() < 16);
+    let last = (part.len() as u8) << 4 | database.0 as u8;
+    let len = key.len() + part.len() + 1;
+    let mut name = match len <= 64 {
+        true => SmallVec::from_buf_and_len([last; 64], len),
+        false => SmallVec::from_elem(last, len),
+    };
+    name[..key.len()].copy_from_slice(key);
+    name[key.len()..len - 1].copy_from_slice(part);
+    name
+}
+
+/// Returns the database, the key and the part of a [`side_key`].
+pub fn split_side_key(name: &[u8]) -> Option<(KeyspaceId, &[u8], &[u8])> {
+    let (last, rest) = name.split_last()?;
+    let (key, part) = rest.split_at(rest.len().checked_sub(usize::from(last >> 4))?);
+    Some((KeyspaceId(u32::from(last & 15)), key, part))
 }
 
 /// The keyspace in which the next contents of `keyspace` gather.

@@ -1,5 +1,6 @@
-//! [`Readers`]: the feeds and the tap, for which commits make a record of their changes.
+//! [`Readers`]: the feeds, the tap and the replicator, for which commits make a record of their changes.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -31,6 +32,8 @@ pub trait Tap: Send + Sync {
 pub(crate) struct Readers {
     pub(crate) feeds: Vec<OpenFeed>,
     pub(crate) tap: Option<Arc<dyn Tap>>,
+    /// It has a type of a later room.
+    pub(crate) replicator: Option<Arc<dyn Any + Send + Sync>>,
     /// Why the feeds are not known. No key may be written then, because a feed could miss it.
     pub(crate) failure: Option<Refusal>,
     pub(crate) sharding: Option<Arc<dyn Sharding>>,
@@ -74,6 +77,18 @@ pub(crate) struct Coverage {
     pub(crate) wants_old_values: bool,
     /// It is the stream of a feed.
     pub(crate) is_feed: bool,
+    /// The replicator must capture it.
+    pub(crate) is_shared: bool,
+}
+
+impl Coverage {
+    /// Adds the replicator. The stream of a feed stays local.
+    #[inline]
+    pub(crate) fn shared_if(mut self, is_in_scope: bool) -> Self {
+        self.is_shared = is_in_scope && !self.is_feed;
+        self.is_recorded |= self.is_shared;
+        self
+    }
 }
 
 impl OpenFeed {
@@ -88,6 +103,7 @@ impl OpenFeed {
 }
 
 impl Readers {
+    /// Whether there is no reader beside the replicator.
     pub(crate) fn is_empty(&self) -> bool {
         self.feeds.is_empty() && self.tap.is_none() && self.failure.is_none()
     }
@@ -130,6 +146,7 @@ impl Readers {
         self.feeds.iter().any(|it| it.feed.has_stream(key) && it.feed.database == database)
     }
 
+    /// Leaves out the replicator.
     pub(crate) fn coverage(&self, database: KeyspaceId, key: &[u8]) -> Coverage {
         let mut coverage = Coverage { is_feed: self.is_feed(database, key), ..Coverage::default() };
         // The entries of a feed would otherwise make further entries, without end.

@@ -57,6 +57,9 @@ impl Store {
             Box::pin(self.reclaim_step(tally)).await?;
             return Ok(EvictionStep::Searching);
         }
+        if self.shares_all() {
+            return Ok(EvictionStep::Exhausted);
+        }
         let has_expiries = |id| self.may_expire(id);
         if policy.is_volatile() && !(0..self.databases()).map(KeyspaceId).any(has_expiries) {
             return Ok(EvictionStep::Exhausted);
@@ -88,6 +91,14 @@ impl Store {
             return Ok(EvictionStep::Searching);
         }
         let mut outside = self.db(victim.keyspace, ClientId::default(), tally).without_touching();
+        if self.shares(victim.keyspace, &victim.key) {
+            // The look removes a key that has expired. Any other counts as used, or the shared keys
+            // would soon have all the lowest ranks.
+            if unless_damaged(outside.has(&victim.key).await)? == Some(true) {
+                self.note_access(KeyHash::of(victim.keyspace, &victim.key));
+            }
+            return Ok(EvictionStep::Searching);
+        }
         let is_recorded = self.coverage(victim.keyspace, &victim.key).is_recorded;
         let mut scope = match is_recorded {
             true => outside.begin(outside.key_set([&*victim.key])).await,

@@ -26,8 +26,11 @@ const SWEPT_AT_ONCE: usize = 1024;
 /// may use the store until [`finish_load`] or [`discard_unfinished_load`].
 ///
 /// # Errors
-/// The engine's errors.
+/// `NOMERGE` for a store that serves a region; the engine's errors.
 pub async fn begin_load(store: &Store) -> Result<()> {
+    if store.has_shared_keys() {
+        return Err(store.no_merge("a file cannot replace the data of a region"));
+    }
     write_mark(store, Write::put(METADATA, LOADING, &[], None)).await?;
     if store.replication_record(POSITION_KEY).await?.is_some() {
         // The store has been a replica. With other data it must not resume.
@@ -91,7 +94,7 @@ pub async fn mark_used(store: &Store) -> Result<()> {
     write_mark(store, Write::put(METADATA, USED, &[], None)).await
 }
 
-/// Whether the store has no library, and no key in any database. That includes the databases beyond
+/// Whether the store has no library, no region, and no key in any database. That includes the databases beyond
 /// its [limit](Store::limited_to).
 ///
 /// # Errors
@@ -102,7 +105,7 @@ pub async fn is_empty(store: &Store) -> Result<bool> {
             return Ok(false);
         }
     }
-    Ok(store.libraries().await?.is_empty())
+    Ok(store.libraries().await?.is_empty() && !store.has_region_record().await?)
 }
 
 /// Whether a keyspace is known to be empty without a sweep. On a hashed engine each sweep visits all
@@ -138,6 +141,7 @@ async fn clear(store: &Store) -> Result<()> {
     // As a command, so that hooks, watches and caches of clients learn of it.
     let db = store.db(KeyspaceId(0), ClientId::default(), &mut tally);
     let mut db = db.with_durability(options.durability);
+    store.forget_region().await?;
     db.flush_all().await?;
     if store.has_keyspace(METADATA) {
         store.set_libraries(&[], &mut tally).await?;

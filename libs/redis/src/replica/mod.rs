@@ -41,6 +41,7 @@ impl Store {
         let _demotion = self.demotion().write().await;
         self.role().set_replica(true);
         self.close_feeds();
+        self.close_membership();
         self.paging().forget_work().await;
         self.role().stop_engine_clock(true);
     }

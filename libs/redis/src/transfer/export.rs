@@ -9,23 +9,24 @@ use ferrokit_engine::{
 };
 use ferrokit_protocol::refusal::{Refusal, Result};
 
+use super::beside::BesideExport;
 use super::deadlines::DeadlineExport;
 use super::feed::VisibleFeed;
 use super::partitions::{PartitionExports, Portion};
-use super::{DATABASE, PAYLOADS};
+use super::{CHUNK_BYTES, DATABASE, PAYLOADS};
 use crate::concurrency::reservation::{Reservation, Selection};
 use crate::feeds::Frozen;
 use crate::layout::feeds::FEEDS_KEY;
 use crate::layout::header::{CollectionId, Header};
-use crate::layout::keyspaces::{DEADLINES, METADATA, OWNERS, PAGES, partition_of};
+use crate::layout::keyspaces::{
+    DEADLINES, METADATA, OWNERS, PAGES, POSITIONS, RESTORED_REGION_KEY, SHADOWS, partition_of,
+};
 use crate::layout::pages::{PageCursor, id_of};
 use crate::layout::records::{self, RECORDS_KEY, Records};
 use crate::listeners::events::ClientId;
 use crate::store::Store;
 use crate::write_path::{MARKER, Tally};
 
-/// The new owner's log writes so few bytes even during a sync, so its clients do not wait for that.
-pub(super) const CHUNK_BYTES: usize = 128 << 10;
 /// The entries of one read. A chunk ends after so many reads, so that the feed is not left behind.
 const READ_ENTRIES: usize = 256;
 const CHUNK_READS: usize = 64;
@@ -88,6 +89,7 @@ struct Round {
     /// The keys that a hook covers only in the other store.
     hooked: Option<Selection>,
     deadlines: DeadlineExport,
+    beside: BesideExport,
 }
 
 impl Export {
@@ -100,6 +102,7 @@ impl Export {
         // An earlier flush outdates the deadlines only when the relay has passed it.
         Box::pin(store.drain_journal()).await?;
         let mut own = Rounds::sweeping();
+        own.round.beside = BesideExport::begin(store).await?;
         if store.stores_deadlines().await? {
             own.deadlines().begin_sweep();
         }
@@ -254,7 +257,7 @@ impl Rounds {
 
     /// The number of the entries that wait for the next round.
     pub(super) fn changed(&self) -> usize {
-        self.changed_keys.len() + self.changed_pages.len()
+        self.changed_keys.len() + self.changed_pages.len() + self.round.beside.changed()
     }
 
     pub(super) async fn read_chunk(
@@ -277,6 +280,9 @@ impl Rounds {
                 Some(Carrier::Payload(owner)) => _ = changed_keys.insert(owner.clone()),
                 None => {}
             },
+            Some((keyspace @ (SHADOWS | POSITIONS), name)) => {
+                round.beside.note(keyspace, name, selection)
+            }
             // The key may have expired here, and not yet by the clock of the other store.
             Some((DEADLINES, _)) => changed_keys.extend(round.deadlines.note(delta, selection)),
             _ => {}
@@ -286,6 +292,7 @@ impl Rounds {
     pub(super) fn take_changes_in(&mut self) {
         let round = &mut self.round;
         round.deadlines.take_changes_in();
+        round.beside.take_changes_in();
         self.changed_keys.extend(round.keys.drain(..));
         round.keys.extend(self.changed_keys.drain());
         self.changed_pages.extend(round.pages.drain(..));
@@ -324,6 +331,11 @@ pub fn records_chunk(records: &Records) -> Vec<u8> {
     metadata_chunk(RECORDS_KEY, &records::encode(records))
 }
 
+/// The chunk that gives a region the [record](Store::restored_region) of its restored keys.
+pub fn region_chunk(record: &[u8]) -> Vec<u8> {
+    metadata_chunk(RESTORED_REGION_KEY, record)
+}
+
 fn metadata_chunk(key: &[u8], value: &[u8]) -> Vec<u8> {
     let put = Change::Put { keyspace: METADATA, key, value, expire_at: None };
     let mut chunk = Vec::new();
@@ -337,6 +349,7 @@ impl Round {
         self.cursor.is_none()
             && self.new_collections.is_empty()
             && self.deadlines.is_done()
+            && self.beside.is_done()
             && [&self.keys, &self.hooked_keys, &self.pages].iter().all(|it| it.is_empty())
     }
 
@@ -372,6 +385,8 @@ impl Round {
             self.read_keys(store, &keys).await
         } else if !self.deadlines.is_done() {
             self.deadlines.read_some(store, selection, &mut self.chunk).await
+        } else if !self.beside.is_done() {
+            self.beside.read_some(store, selection, &mut self.chunk).await
         } else {
             self.sweep(store, Arc::clone(selection)).await
         }

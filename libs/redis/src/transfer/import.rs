@@ -6,13 +6,15 @@ use ferrokit_engine::deltas::decode_batch;
 use ferrokit_engine::{Change, Delta, Durability, KeyspaceId, UnixMillis, WriteOptions};
 use ferrokit_protocol::refusal::{Refusal, Result};
 
-use super::{DATABASE, PAYLOADS};
+use super::{DATABASE, PAYLOADS, beside};
 use crate::commands::payloads::RestoreOptions;
 use crate::concurrency::reservation::{Reservation, Selection};
 use crate::layout::feeds::FEEDS_KEY;
 use crate::layout::handover::Handover;
 use crate::layout::header::{CollectionId, Header};
-use crate::layout::keyspaces::{DEADLINES, METADATA, OWNERS, PAGES};
+use crate::layout::keyspaces::{
+    DEADLINES, METADATA, OWNERS, PAGES, POSITIONS, RESTORED_REGION_KEY, SHADOWS,
+};
 use crate::layout::paged_strings::{HAS_PAGED_STRINGS, StringHead};
 use crate::layout::pages::{HAS_FIELD_EXPIRIES, HAS_PAGED, id_of};
 use crate::layout::records::{self, RECORDS_KEY};
@@ -22,6 +24,8 @@ use crate::write_path::{Tally, Write};
 
 const FLUSHED: Refusal = Refusal::text("ERR the database of the new owner was flushed");
 const STRAY: Refusal = Refusal::text("ERR a chunk has an entry that does not belong to the move");
+const NO_REGION: Refusal =
+    Refusal::text("ERR these keys are shared, and the new owner has no region");
 const UNSEEN: Refusal =
     Refusal::text("ERR a module indexes a key only on the new owner: give both the same");
 
@@ -134,6 +138,15 @@ impl Import {
                 }) => {
                     self.put_records(store, value, tally).await?;
                 }
+                Delta::Change(Change::Put {
+                    keyspace: METADATA,
+                    key: RESTORED_REGION_KEY,
+                    value,
+                    ..
+                }) => {
+                    // A server without a region takes the keys as plain data.
+                    store.set_restored_region(store.has_shared_keys().then_some(value)).await?;
+                }
                 Delta::Change(Change::Put { keyspace, key, value, expire_at }) => {
                     self.put(store, (keyspace, key), (value, expire_at), tally).await?;
                 }
@@ -173,6 +186,7 @@ impl Import {
         match keyspace {
             DATABASE | PAYLOADS => (self.selection)(key),
             PAGES => id_of(PAGES, key).is_some_and(|id| self.collections.contains(&id)),
+            SHADOWS | POSITIONS => beside::is_selected(key, &self.selection),
             _ => false,
         }
     }
@@ -190,6 +204,7 @@ impl Import {
                 self.collections.insert(id_of(OWNERS, key).ok_or(STRAY)?);
             }
             _ if !self.expects(keyspace, key) => return Err(STRAY),
+            SHADOWS | POSITIONS if !store.has_shared_keys() => return Err(NO_REGION),
             PAYLOADS => {
                 let options =
                     RestoreOptions { expire_at, replaces: true, ..RestoreOptions::default() };
@@ -230,7 +245,7 @@ async fn restore(
     tally: &mut Tally,
 ) -> Result<()> {
     let mut db = store.db(DATABASE, ClientId::default(), tally);
-    if !store.is_recording() {
+    if !store.is_recording() && !store.has_shared_keys() {
         return db.restore(key, payload, options).await.map(drop);
     }
     let mut scope = db.begin(db.key_set([key])).await;

@@ -9,8 +9,10 @@
 //! [hook](crate::commit::CommitHook) covers travels as the payload of DUMP, so that the hook of the
 //! other store sees it.
 //!
-//! The [feeds](crate::feeds) of changes add the deadlines of the keys, and at last their handover.
+//! The [feeds](crate::feeds) of changes add the deadlines of the keys, and at last their handover. A
+//! [region](crate::shared) adds the entries that it keeps beside them.
 
+mod beside;
 mod deadlines;
 mod export;
 mod feed;
@@ -23,7 +25,7 @@ use ferrokit_engine::{
 };
 use ferrokit_protocol::refusal::Result;
 
-pub use self::export::{Export, StillExport, Unread, records_chunk};
+pub use self::export::{Export, StillExport, Unread, records_chunk, region_chunk};
 pub use self::feed::VisibleFeed;
 pub use self::history::KeptLog;
 pub use self::import::Import;
@@ -37,6 +39,8 @@ use crate::write_path::Tally;
 const DATABASE: KeyspaceId = KeyspaceId::DEFAULT;
 /// In a chunk, a put to this keyspace has a payload of DUMP.
 const PAYLOADS: KeyspaceId = SPOOL;
+/// The new owner's log writes so few bytes even during a sync, so its clients do not wait for that.
+const CHUNK_BYTES: usize = 128 << 10;
 const SHARD_KEY: &[u8] = b"slots";
 const TERM_KEY: &[u8] = b"term";
 

@@ -9,8 +9,9 @@ use std::mem::take;
 use ferrokit_engine::{Delta, PartitionId};
 use ferrokit_protocol::refusal::Result;
 
+use super::CHUNK_BYTES;
 use super::DATABASE;
-use super::export::{CHUNK_BYTES, Rounds};
+use super::export::Rounds;
 use super::history::changes_all_of;
 use crate::concurrency::reservation::Selection;
 use crate::dump::functions::LIBRARIES_KEY;

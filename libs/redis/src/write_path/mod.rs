@@ -32,7 +32,9 @@ pub(crate) use self::overlay::{
 };
 pub(crate) use self::participants::Participant;
 pub use self::recording::Cut;
-pub(crate) use self::recording::{Lookups, Record, Source, WholeKey, WholeReason};
+pub(crate) use self::recording::{
+    Capturer, Lookups, Record, Source, WholeKey, WholeReason, append,
+};
 pub use self::tally::Tally;
 pub use self::write::Change;
 pub(crate) use self::write::Write;

@@ -21,6 +21,7 @@ const ROOMS: &[&str] = &[
     "extensions",
     "commands",
     "feeds",
+    "shared",
     "maintenance",
     "tenants",
     "replica",

@@ -79,7 +79,8 @@ impl Change for Calculate {
         let number = Number::unpack(&spot.value).ok_or(Refusal::NOT_A_FLOAT)?;
         let result = number.calculate(self.arithmetic, self.operand)?;
         let packed = result.packed();
-        editor.describe(spot, Edit::Set(&packed)).await?;
+        let edit = if self.arithmetic == Arithmetic::Add { Edit::Increment } else { Edit::Set };
+        editor.describe(spot, edit(&packed)).await?;
         editor.put(spot, packed).await.map(|()| result)
     }
 }

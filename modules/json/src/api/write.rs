@@ -14,10 +14,8 @@ use crate::pacer::Pacer;
 use crate::path::Step;
 use crate::refusals::{NO_SUCH_ELEMENT, NOT_AT_ROOT, NOT_DEFINITE};
 use crate::stored::{self, Edit, Editor, Spot, replace_in_place};
-use crate::value::packed::{self, Pairs, tag};
+use crate::value::packed::{self, EMPTY_OBJECT, Pairs, tag};
 use crate::{Json, Kind, Number, Path, Value};
-
-const EMPTY_OBJECT: &[u8] = &[tag::OBJECT, 0];
 
 /// JSON.SET: replaces the values that a path selects. If there are none, adds the member that the
 /// path names. Returns `false` if the condition fails, or that member has no object to go into.
@@ -118,10 +116,7 @@ async fn set_in(
             return Ok(false);
         }
         check_depth(spot.steps.len(), value)?;
-        editor.describe(&spot, Edit::Set(&value.0)).await?;
-        editor.free(&spot.value).await?;
-        let stored = editor.store(value.0[..].into()).await?;
-        editor.put(&spot, stored.into_owned()).await?;
+        editor.replace(&spot, &value.0).await?;
         is_set = true;
     }
     if !is_set && condition != Condition::IfPresent {
@@ -133,11 +128,7 @@ async fn set_in(
 async fn add_member(editor: &mut Editor<'_, '_>, path: &Path, value: &Value) -> Result<bool> {
     let Some((object, name)) = place_of_new_member(editor, path).await? else { return Ok(false) };
     check_depth(path.query.steps.len(), value)?;
-    let step = Step::Name(name.clone());
-    editor.describe_child(&object, (&step, None), Edit::Set(&value.0)).await?;
-    let stored = editor.store(value.0[..].into()).await?;
-    let changed = editor.put_member(&object.value, name, &stored).await?;
-    editor.put(&object, changed).await.map(|()| true)
+    editor.add_member(&object, name, &value.0).await.map(|()| true)
 }
 
 /// Returns the object and the name for a path that selects nothing, if there is such an object.

@@ -9,6 +9,7 @@ use ferrokit_module::Result;
 use ferrokit_module::changes::Item;
 use ferrokit_module::pace::give_way;
 
+use super::elements::INCREMENT;
 use super::steps::{Content, Old, ROOT, Splitter, path_of_element, path_of_member, text_of};
 use super::whole::Recursive;
 use super::{Editor, Spot, arrays, child, is_self_contained, load};
@@ -29,6 +30,8 @@ struct Target {
 #[derive(Clone)]
 pub(crate) enum Edit<'a> {
     Set(&'a [u8]),
+    /// A number becomes this sum.
+    Increment(&'a [u8]),
     Remove,
     Merge(&'a [u8]),
     AppendText(&'a str),
@@ -87,6 +90,7 @@ impl Editor<'_, '_> {
                     let old = self.old_value(&target).await?;
                     self.add_content(target.path, Content::Value(value, old)).await;
                 }
+                Edit::Increment(sum) => self.describe_increment(&target, sum).await?,
                 Edit::Remove => self.describe_removal(&target).await?,
                 Edit::Merge(patch) => self.describe_merge(target, patch).await?,
                 Edit::AppendText(text) => self.add_content(target.path, Content::Text(text)).await,
@@ -104,6 +108,16 @@ impl Editor<'_, '_> {
             }
             Ok(())
         })
+    }
+
+    async fn describe_increment(&mut self, target: &Target, sum: &[u8]) -> Result<()> {
+        let old = self.old_value(target).await?;
+        let text = text_of(sum);
+        let mut items = vec![Item::Put(&target.path, &text)];
+        items.extend(old.item(&target.path));
+        items.extend(self.writer().is_shared().then_some(INCREMENT));
+        self.writer().describe(|steps| steps.add_alone("json.set", &items));
+        Ok(())
     }
 
     async fn describe_removal(&mut self, target: &Target) -> Result<()> {

@@ -6,7 +6,7 @@ use ferrokit_module::types::{ValueReader, ValueWriter};
 use smallvec::SmallVec;
 
 use super::entries::Id;
-use super::{State, arrays, child};
+use super::{Edit, State, arrays, child};
 use crate::limits::DOCUMENT_BYTES_MAX;
 use crate::pacer::Pacer;
 use crate::path::{Step, resolve_index};
@@ -17,6 +17,8 @@ pub(crate) struct Editor<'e, 'c> {
     writer: &'e mut ValueWriter<'c>,
     next_id: Id,
     entry_bytes: usize,
+    /// A document that regions have merged can be above the limit. Commands may then shrink it.
+    pub(super) bytes_max: usize,
     /// `None` for an absent key.
     root: Option<Bytes>,
     is_modified: bool,
@@ -38,6 +40,7 @@ impl<'e, 'c> Editor<'e, 'c> {
         Ok(Self {
             next_id: state.map(|it| it.next_id).unwrap_or_default(),
             entry_bytes: state.map_or(0, |it| it.entry_bytes),
+            bytes_max: state.map_or(0, State::document_bytes).max(DOCUMENT_BYTES_MAX),
             root: state.map(|it| Bytes::copy_from_slice(it.root)),
             is_modified: false,
             pacer: Pacer::default(),
@@ -90,6 +93,28 @@ impl<'e, 'c> Editor<'e, 'c> {
         self.put_below(&spot.parents, spot.steps, value).await
     }
 
+    /// Replaces a value by a packed one, and describes that.
+    pub(crate) async fn replace(&mut self, spot: &Spot<'_>, value: &[u8]) -> Result<()> {
+        self.describe(spot, Edit::Set(value)).await?;
+        self.free(&spot.value).await?;
+        let stored = self.store(value.into()).await?;
+        self.put(spot, stored.into_owned()).await
+    }
+
+    /// Gives an object a new member with a packed value, and describes that.
+    pub(crate) async fn add_member(
+        &mut self,
+        object: &Spot<'_>,
+        name: &Bytes,
+        value: &[u8],
+    ) -> Result<()> {
+        let step = Step::Name(name.clone());
+        self.describe_child(object, (&step, None), Edit::Set(value)).await?;
+        let stored = self.store(value.into()).await?;
+        let changed = self.put_member(&object.value, name, &stored).await?;
+        self.put(object, changed).await
+    }
+
     /// Removes a value from its parent, and frees it.
     pub(crate) async fn remove(&mut self, spot: &Spot<'_>) -> Result<()> {
         let (parent, ancestors) = spot.parents.split_last().ok_or(DAMAGED)?;
@@ -129,7 +154,7 @@ impl<'e, 'c> Editor<'e, 'c> {
 
     /// Writes the state.
     pub(crate) fn finish(self) -> Result<()> {
-        if self.document_bytes() > DOCUMENT_BYTES_MAX {
+        if self.document_bytes() > self.bytes_max {
             return Err(TOO_LARGE);
         }
         if let Some(root) = self.root.as_ref().filter(|_| self.is_modified) {
@@ -156,7 +181,7 @@ impl<'e, 'c> Editor<'e, 'c> {
         self.forget_entry_bytes(old_len.map_or(0, |len| key.len() + len));
         self.entry_bytes += key.len() + value.len();
         // One command can store a value in many places, so this cannot wait for its end.
-        if self.entry_bytes > DOCUMENT_BYTES_MAX {
+        if self.entry_bytes > self.bytes_max {
             return Err(TOO_LARGE);
         }
         Box::pin(self.writer.tree_put(key, value)).await.map(drop)

@@ -10,6 +10,7 @@
 pub(crate) mod arrays;
 mod describing;
 mod editor;
+mod elements;
 mod entries;
 mod in_place;
 pub(crate) mod objects;
@@ -21,8 +22,8 @@ mod whole;
 use bytes::Bytes;
 use ferrokit_module::Result;
 use ferrokit_module::types::{
-    PayloadReader, PayloadWriter, StepWriter, TypeName, ValueReader, ValueType, ValueWriter,
-    VisitEntry,
+    ElementTree, PayloadReader, PayloadWriter, StepWriter, TypeName, ValueReader, ValueType,
+    ValueWriter, VisitEntry,
 };
 
 pub(crate) use self::describing::Edit;
@@ -47,6 +48,7 @@ impl ValueType for Json {
     const NAME: TypeName = TypeName::new("ReJSON-RL");
     /// As in RedisJSON 2 and valkey-json, the payload is the document's text.
     const PAYLOAD_VERSION: u16 = 3;
+    const ELEMENT_TREE: Option<&'static dyn ElementTree> = Some(&Self);
 
     async fn dump(&self, value: &mut ValueReader<'_>, payload: &mut PayloadWriter) -> Result<()> {
         let document = load_document(value).await?;

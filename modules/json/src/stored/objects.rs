@@ -10,8 +10,8 @@ use std::borrow::Cow;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use ferrokit_module::Result;
 use ferrokit_module::types::ValueReader;
+use ferrokit_module::{End, Result};
 
 use super::entries::{self, ID_BYTES, Id, Part};
 use super::{Editor, INLINE_BYTES_MAX};
@@ -38,6 +38,28 @@ pub(super) async fn long_member(
     let key = Part::of(object)?.id.key(name);
     let entry = Box::pin(reader.tree_get(&key)).await?;
     entry.map(|it| it.get(ID_BYTES..).map(Bytes::copy_from_slice).ok_or(DAMAGED)).transpose()
+}
+
+/// Returns the member with the lowest name that is not below `least`, and its stored value.
+pub(super) async fn member_from(
+    reader: &mut ValueReader<'_>,
+    object: &[u8],
+    least: &[u8],
+) -> Result<Option<(Vec<u8>, Vec<u8>)>> {
+    let copy = |(name, value): (&[u8], &[u8])| (name.to_vec(), value.to_vec());
+    if packed::tag_of(object) != tag::LONG_OBJECT {
+        let later = Pairs(packed::contents(object)).filter(|(name, _)| *name >= least);
+        return Ok(later.min().map(copy));
+    }
+    let id = Part::of(object)?.id;
+    let rank = reader.tree_rank(&id.key(least)).await?;
+    let mut member = None;
+    let mut keep = |key: &[u8], entry: &[u8]| {
+        member = key.strip_prefix(&id.0).zip(entry.get(ID_BYTES..)).map(copy);
+        ControlFlow::Break(())
+    };
+    reader.tree_visit(rank..rank + 1, End::Front, &mut keep).await?;
+    Ok(member)
 }
 
 /// Returns the names and stored values of an object in their order, packed.

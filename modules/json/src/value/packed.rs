@@ -33,6 +33,8 @@ pub(crate) mod tag {
     pub(crate) const LONG_OBJECT: u8 = 37;
 }
 
+pub(crate) const EMPTY_OBJECT: &[u8] = &[tag::OBJECT, 0];
+
 /// Announces a length of four bytes.
 const WIDE: u8 = 255;
 /// The most bytes of a tag and a length.

@@ -128,7 +128,12 @@ fn expressions_have_limits_and_name_nothing_to_change() {
 
     let case = Case::with(DOCUMENT);
     let deepest = format!("{}$.a{}{}", "abs(".repeat(32), ".abs()".repeat(32), ")".repeat(32));
-    assert_eq!(case.get(&deepest).unwrap(), "[7]");
+    // Unoptimized, this takes the 2 MiB that a test has.
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().stack_size(4 << 20);
+        let check = || assert_eq!(Case::with(DOCUMENT).get(&deepest).unwrap(), "[7]");
+        thread.spawn_scoped(scope, check).unwrap();
+    });
     assert_eq!(case.get(&format!("$.a{}", " + 1".repeat(10_000))).unwrap(), "[10007]");
     let path = Path::parse("$.a + 1").unwrap();
     assert!(case.set(path.text(), "1").unwrap_err().to_string().contains("computes"));

@@ -227,6 +227,25 @@ impl HyperLogLog {
         Ok(Self { value: value.to_vec(), encoding })
     }
 
+    /// The HyperLogLog with these registers, each at most 63. Its bytes do not depend on the order
+    /// in which they were raised. It is sparse if that takes at most `sparse_bytes_max`.
+    pub fn of_registers(registers: &[u8; REGISTERS], sparse_bytes_max: usize) -> Self {
+        let mut result = Self::new();
+        result.invalidate();
+        result.value.truncate(HEADER_BYTES);
+        if sparse::push_all(&mut result.value, registers, sparse_bytes_max) {
+            return result;
+        }
+        result.value.truncate(HEADER_BYTES);
+        result.value.resize(DENSE_BYTES, 0);
+        result.value[4] = DENSE;
+        result.encoding = Encoding::Dense;
+        for (index, &number) in registers.iter().enumerate() {
+            dense::raise(&mut result.value[HEADER_BYTES..], index, number.min(63));
+        }
+        result
+    }
+
     /// The string it is stored as.
     pub fn as_bytes(&self) -> &[u8] {
         &self.value

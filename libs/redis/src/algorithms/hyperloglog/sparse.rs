@@ -66,6 +66,20 @@ pub(super) fn push_zeros(out: &mut Vec<u8>, len: usize) {
     }
 }
 
+/// Appends all registers. Returns `false` if one is too large, or `out` grows beyond `bytes_max`.
+pub(super) fn push_all(out: &mut Vec<u8>, registers: &[u8], bytes_max: usize) -> bool {
+    registers.chunk_by(u8::eq).all(|equal| {
+        match equal[0] {
+            0 => push_zeros(out, equal.len()),
+            number @ 1..=LARGEST => {
+                out.extend(equal.chunks(NUMBERS_MAX).map(|run| numbers(number, run.len())));
+            }
+            _ => return false,
+        }
+        out.len() <= bytes_max
+    })
+}
+
 /// A run of a number, 1 to 4 times.
 fn numbers(number: u8, len: usize) -> u8 {
     0x80 | (number - 1) << 2 | (len as u8 - 1)

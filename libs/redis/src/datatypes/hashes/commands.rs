@@ -10,7 +10,9 @@ use super::change::HashChange;
 use super::in_head::{get_fields_in_head, list_fields_in_head, set_fields_in_head};
 use super::live::{self, for_each_expiring};
 use super::times::{self, has_field_expiries};
-use super::{ExpiryOutcome, FieldSetOptions, VisitField, put_all, remove_field};
+use super::{
+    Amount, ExpiryOutcome, FieldSetOptions, VisitField, describe_increment, put_all, remove_field,
+};
 use crate::algorithms::decimal::{self, Number};
 use crate::collection::sections::FIELDS;
 use crate::collection::{Collection, LongValues, Peeked};
@@ -146,7 +148,7 @@ impl Db<'_> {
             push_integer(&mut text, sum);
             Ok(text)
         };
-        update(&mut hash, field, "hincrby", add).await?;
+        update(&mut hash, field, ("hincrby", Amount::Integer(delta)), add).await?;
         Ok(sum)
     }
 
@@ -164,7 +166,7 @@ impl Db<'_> {
             decimal::add(before.ok_or(Refusal::FIELD_NOT_A_FLOAT)?, delta)
                 .ok_or(Refusal::NOT_FINITE)
         };
-        update(&mut hash, field, "hincrbyfloat", add).await
+        update(&mut hash, field, ("hincrbyfloat", Amount::Decimal(delta)), add).await
     }
 
     /// HSCAN: visits about `count` fields from a cursor on, and returns the next cursor; 0 is the
@@ -432,10 +434,11 @@ async fn sample(
 async fn update<T: AsRef<[u8]> + Send + Sync>(
     hash: &mut Collection<'_>,
     field: &[u8],
-    event: &'static str,
+    (event, amount): (&'static str, Amount),
     compute: impl FnOnce(Option<&[u8]>) -> Result<T> + Send,
 ) -> Result<T> {
     if has_field_expiries(hash) {
+        hash.check_no_field_expiries()?;
         let expiring = async {
             let mut change = HashChange::new(hash);
             let value = compute(change.value(field).await?)?;
@@ -444,7 +447,13 @@ async fn update<T: AsRef<[u8]> + Send + Sync>(
         };
         return Box::pin(expiring).await;
     }
-    let value = compute(FIELDS.get(hash, field).await?)?;
+    let is_shared = hash.is_shared();
+    let old = FIELDS.get(hash, field).await?;
+    let value = compute(old)?;
+    if is_shared {
+        let old = old.map(<[u8]>::to_vec);
+        describe_increment(hash, amount, old.as_deref())?;
+    }
     put_all(hash, &[(field, value.as_ref())]).await?;
     let names = hash.store().subkeys([field]);
     commit(hash, event, names).await?;

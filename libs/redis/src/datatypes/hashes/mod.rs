@@ -11,14 +11,15 @@ pub(crate) mod times;
 pub(crate) mod transfer;
 
 use ferrokit_engine::UnixMillis;
-use ferrokit_protocol::refusal::Result;
+use ferrokit_protocol::refusal::{Refusal, Result};
 
 pub(crate) use self::change::{EXPIRED, put_all_expiring};
 pub(crate) use self::live::{for_each_expiring, scan as scan_live};
+use crate::algorithms::decimal::{self, Number};
 use crate::collection::Collection;
 use crate::collection::sections::FIELDS;
 use crate::concurrency::Boxed;
-use crate::layout::changes::{Item, text_of};
+use crate::layout::changes::{Arithmetic, Increment, Item, text_of};
 use crate::layout::header::Encoding;
 use crate::store::settings::EncodingLimit;
 use crate::write_path::{Condition, Expiry};
@@ -104,4 +105,22 @@ fn describe_expiry(hash: &mut Collection<'_>, field: &[u8], expire_at: Option<Un
         }
         None => hash.describe("hpersist", &[], &[Item::Field(field)]),
     }
+}
+
+/// What a command adds to a field.
+#[derive(Clone, Copy)]
+enum Amount {
+    Integer(i64),
+    Decimal(Number),
+}
+
+/// Tells the replicator that the next put is an increment.
+fn describe_increment(hash: &mut Collection<'_>, amount: Amount, old: Option<&[u8]>) -> Result<()> {
+    let (arithmetic, text) = match amount {
+        Amount::Integer(delta) => (Arithmetic::Integer, Some(delta.to_string())),
+        Amount::Decimal(delta) => (Arithmetic::Decimal, decimal::add(delta, Number::Fixed(0))),
+    };
+    let amount = text.as_ref().ok_or(Refusal::NOT_FINITE)?.as_bytes();
+    hash.describe("hset", &[], &[Item::Increment(Increment { arithmetic, amount, old })]);
+    Ok(())
 }

@@ -70,10 +70,21 @@ pub(super) fn remove(
     search: ListSearch,
     removed: usize,
 ) {
-    if list.is_described() && search.skipped == 0 {
+    if search.skipped > 0 {
+        list.describe_whole();
+    } else if list.is_described() {
         let sign = if search.from == End::Front { "" } else { "-" };
         let count = format!("{sign}{removed}");
         list.describe_command("lrem", &[Item::Argument(count.as_bytes()), Item::Argument(element)]);
+    }
+}
+
+/// Tells the replicator which ascending ranks LREM has removed, from the last to the first.
+pub(super) fn remove_ranks(list: &mut Collection<'_>, ranks: &[usize]) {
+    if list.is_shared() {
+        for rank in ranks.iter().rev() {
+            list.describe("lrem", &[], &[Item::Hidden(b"index", rank.to_string().as_bytes())]);
+        }
     }
 }
 

@@ -2,12 +2,14 @@
 
 mod described;
 pub(crate) mod in_head;
+mod join;
 
 use std::ops::{ControlFlow, Range};
 
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 use self::in_head::{pop_in_head, push_in_head};
+pub use self::join::ListEdit;
 use crate::collection::{Collection, Deque, End};
 use crate::db::{Db, VisitBytes};
 use crate::layout::changes::Item;
@@ -313,6 +315,7 @@ pub(crate) fn list_encoding(store: &Store, old: Encoding, len: usize, bytes: usi
 async fn remove_ascending(list: &mut Collection<'_>, ranks: &[usize]) -> Result<()> {
     for (done, run) in ranks.chunk_by(|a, b| a + 1 == *b).rev().enumerate() {
         Deque::remove_range(list, run[0]..run[0] + run.len()).await?;
+        described::remove_ranks(list, run);
         list.bound_memory().await?;
         list.pace(done).await;
     }

@@ -31,7 +31,10 @@ impl Db<'_> {
         scored::make_room(&mut set, members.len(), 0).await?;
         for (done, &(member, score)) in members.iter().enumerate() {
             let before = scored::score_of(&mut set, member).await?;
-            if conditions.admit(before, score) && before != Some(score) {
+            let is_admitted = conditions.admit(before, score);
+            if let Some(kept) = before.filter(|it| is_admitted && *it == score) {
+                scored::describe_unchanged(&mut set, member, kept);
+            } else if is_admitted {
                 scored::put(&mut set, member, before, score).await?;
                 added.new += usize::from(before.is_none());
                 added.changed += 1;
@@ -56,10 +59,13 @@ impl Db<'_> {
         if !conditions.admit(before, sum) {
             return Ok(None);
         }
-        if before != Some(sum) {
-            scored::put(&mut set, member, before, sum).await?;
-            commit(&mut set, "zincr", 1).await?;
+        scored::describe_increment(&mut set, before, delta);
+        let kept = before.filter(|it| *it == sum);
+        match kept {
+            Some(kept) => scored::describe_unchanged(&mut set, member, kept),
+            None => scored::put(&mut set, member, before, sum).await?,
         }
+        commit(&mut set, "zincr", usize::from(kept.is_none())).await?;
         Ok(Some(sum))
     }
 

@@ -9,7 +9,7 @@ use super::claim::{AutoClaimed, ClaimOptions, ClaimedParts, Takeover};
 use super::directory::{Consumer, Group, Owner};
 use super::entries::{self, EntryRef, VisitEntries};
 use super::extras::Extras;
-use super::groups::{ConsumerName, GroupPosition, GroupRefusal, group_at};
+use super::groups::{ConsumerName, GroupPosition, GroupRefusal, destroy, group_at};
 use super::idempotence::Message;
 use super::info::{
     ConsumerInfo, GroupInfo, PendingSummary, StreamInfo, StreamReport, busy_consumers, consumers,
@@ -22,6 +22,7 @@ use super::read::{
 };
 use super::references::{References, Removal, remove_ids};
 use super::release::{Recount, ReleaseOptions};
+use super::shared::{self, Marks};
 use super::state::State;
 use super::trim::Trim;
 use super::{
@@ -140,6 +141,7 @@ impl Db<'_> {
         check_max_deleted_id(last_id, max_deleted_id.unwrap_or_default())?;
         let mut stream = self.write_collection(key, Type::Stream).await?;
         stream.check_no_feed()?;
+        shared::check_local(&stream, "XSETID")?;
         let mut state = State::of_present(&stream)?;
         let len = Deque::len(&stream);
         if last_id < state.max_deleted_id {
@@ -387,6 +389,9 @@ impl Db<'_> {
         let mut stream = self.manage_stream(key).await?;
         let owner = GroupRefusal::Managing.require(&mut stream, key, group).await?.owner;
         let moved = group_at(&stream, owner, position)?;
+        if stream.has_shared_key() {
+            Marks::Late.clear(&mut stream, owner, StreamId::MAX).await?;
+        }
         moved.advance(&mut stream, group).await?;
         commit(&mut stream, "xgroup-setid").await
     }
@@ -394,18 +399,10 @@ impl Db<'_> {
     /// XGROUP DESTROY: returns whether the group existed.
     pub async fn stream_remove_group(&mut self, key: &[u8], group: &[u8]) -> Result<bool> {
         let mut stream = self.manage_stream(key).await?;
-        let Some(found) = Group::find(&mut stream, group).await? else { return Ok(false) };
-        let consumers = Consumer::all(&mut stream, found.owner).await?;
-        for (done, (_, consumer)) in consumers.into_iter().enumerate() {
-            consumer.owner.clear(&mut stream).await?;
-            stream.bound_memory().await?;
-            stream.pace(done).await;
+        if !destroy(&mut stream, group).await? {
+            return Ok(false);
         }
-        found.owner.clear(&mut stream).await?;
-        queue::clear(&mut stream, found.owner).await?;
-        DIRECTORY.remove(&mut stream, &Owner::STREAM.key(group)).await?;
-        stream.describe_with(|out| steps::remove_group(out, group));
-        commit(&mut stream, "xgroup-destroy").await?;
+        stream.commit().await?;
         Ok(true)
     }
 
@@ -459,17 +456,22 @@ impl Db<'_> {
         ids: &[StreamId],
     ) -> Result<usize> {
         let mut stream = self.write_collection_counted(key, Type::Stream).await?;
-        let Some(Group { owner, .. }) = Group::find(&mut stream, group).await? else {
+        let Some(found @ Group { owner, .. }) = Group::find(&mut stream, group).await? else {
             return Ok(0);
         };
         let mut acknowledged = 0;
+        let mut shared_ids = Vec::new();
         for (done, id) in ids.iter().enumerate() {
             if let Some(pending) = Pending::find(&mut stream, owner, *id).await? {
                 pending.remove(&mut stream, owner).await?;
                 stream.describe_with(|out| steps::acknowledge(out, group, *id));
                 acknowledged += 1;
+                shared_ids.extend(stream.is_shared().then_some(*id));
             }
             stream.pace(done).await;
+        }
+        if !shared_ids.is_empty() {
+            shared::acknowledge(&mut stream, (group, found), &shared_ids).await?;
         }
         stream.without_waking().commit().await?;
         Ok(acknowledged)
@@ -650,7 +652,10 @@ pub(super) async fn add_entry(
 ) -> Result<StreamId> {
     stream.check_no_feed()?;
     let mut state = State::of(stream)?;
-    let id = options.id.after(state.last_id, stream.timestamp().0)?;
+    let id = match stream.has_shared_key() {
+        true => shared::new_id(stream, options.id, state.last_id)?,
+        false => options.id.after(state.last_id, stream.timestamp().0)?,
+    };
     entries::append(stream, &mut state, id, fields).await?;
     stream.describe_with(|out| {
         steps::add(out, id, fields.iter().copied());

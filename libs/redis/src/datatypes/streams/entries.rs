@@ -12,6 +12,7 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 use smallvec::SmallVec;
 
 use super::node::NODE_BYTES_MAX;
+use super::shared;
 use super::state::State;
 use super::trim::Run;
 use crate::collection::{Collection, Deque, End};
@@ -99,12 +100,35 @@ pub(super) async fn append(
     Deque::push(stream, End::Back, Element::new(&key, &value)).await
 }
 
+/// Adds an entry that belongs at this rank. It joins the node of the next one.
+pub(super) async fn insert(
+    stream: &mut Collection<'_>,
+    state: &mut State,
+    (rank, id): (usize, StreamId),
+    fields: &[(&[u8], &[u8])],
+) -> Result<()> {
+    if rank == Deque::len(stream) {
+        let last_id = state.last_id.max(id);
+        append(stream, state, id, fields).await?;
+        state.last_id = last_id;
+        return Ok(());
+    }
+    state.first_id = state.first_id.min(id);
+    state.entries_added = state.entries_added.wrapping_add(1);
+    state.front = Run::default();
+    let value = encode(label_at(stream, rank).await?.node, fields);
+    Deque::insert_with_key(stream, rank, Element::new(&id.key(), &value)).await
+}
+
 /// Removes one or more entries that the stream has.
 pub(super) async fn remove(
     stream: &mut Collection<'_>,
     state: &mut State,
     ranks: Range<usize>,
 ) -> Result<()> {
+    if stream.is_shared() {
+        shared::describe_removal(stream, ranks.clone()).await?;
+    }
     if ranks.start == 0
         && ranks.len() > COUNTED_ENTRIES_MAX
         && skip_front(stream, state, ranks.end).await?

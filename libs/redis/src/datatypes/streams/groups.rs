@@ -4,8 +4,9 @@ use std::borrow::Cow;
 
 use ferrokit_protocol::refusal::{Refusal, Result};
 
-use super::directory::{Group, Owner};
+use super::directory::{Consumer, Group, Owner};
 use super::state::State;
+use super::{DIRECTORY, notify, queue, steps};
 use crate::collection::Collection;
 use crate::layout::stream_id::StreamId;
 
@@ -79,6 +80,23 @@ pub(super) fn group_at(
     let last_id = position.last_id.unwrap_or(state.last_id);
     let entries_read = position.entries_read.map(|read| read.min(state.entries_added));
     Ok(Group { owner, last_id, entries_read })
+}
+
+/// Removes a group with all that it owns, and returns whether it existed.
+pub(super) async fn destroy(stream: &mut Collection<'_>, group: &[u8]) -> Result<bool> {
+    let Some(found) = Group::find(stream, group).await? else { return Ok(false) };
+    let consumers = Consumer::all(stream, found.owner).await?;
+    for (done, (_, consumer)) in consumers.into_iter().enumerate() {
+        consumer.owner.clear(stream).await?;
+        stream.bound_memory().await?;
+        stream.pace(done).await;
+    }
+    found.owner.clear(stream).await?;
+    queue::clear(stream, found.owner).await?;
+    DIRECTORY.remove(stream, &Owner::STREAM.key(group)).await?;
+    stream.describe_with(|out| steps::remove_group(out, group));
+    notify(stream, "xgroup-destroy");
+    Ok(true)
 }
 
 /// A name as the errors of Redis show it.

@@ -9,6 +9,7 @@ use super::entries::{self, StreamEntry};
 use super::idempotence::ProducerInfo;
 use super::pending::{self, Delivery, PendingEntry, PendingFilter};
 use super::queue::{self, Lane};
+use super::shared;
 use super::state::State;
 use super::{DIRECTORY, PENDING};
 use crate::collection::{Collection, Deque, End};
@@ -154,7 +155,7 @@ pub(super) async fn groups(
 ) -> Result<Vec<GroupInfo>> {
     let state = State::of_present(stream)?;
     let mut all = Vec::new();
-    for (name, Group { owner, last_id, entries_read }) in Group::all(stream).await? {
+    for (name, group @ Group { owner, last_id, entries_read }) in Group::all(stream).await? {
         let mut info = GroupInfo {
             name,
             last_id,
@@ -165,6 +166,9 @@ pub(super) async fn groups(
             consumers: Vec::new(),
             pending: Vec::new(),
         };
+        if stream.has_shared_key() {
+            info.lag = Some(shared::lag(stream, group).await? as i64);
+        }
         if let Some(count) = full {
             info.consumers = consumers(stream, owner, count).await?;
             info.pending = pending::list(stream, owner, owner, PendingFilter::first(count)).await?;

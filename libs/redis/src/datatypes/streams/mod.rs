@@ -7,6 +7,7 @@
 //! | 4 | a tree of the groups and their consumers | `directory` |
 //! | 5 | a tree of the pending entries, by group and by consumer | `pending` |
 //! | 5 | in the same tree: their order for claims, and the messages of producers | `queue`, `due`, `idempotence` |
+//! | 5 | in the same tree: what a group must remember if regions share the stream | `shared` |
 //!
 //! Every method fails with `WRONG_TYPE` for a key of another type, and with the engine's errors.
 //! Times are Unix milliseconds.
@@ -23,6 +24,7 @@ pub(crate) mod feed;
 mod groups;
 pub(crate) mod idempotence;
 mod info;
+mod join;
 mod node;
 mod pending;
 mod producer_commands;
@@ -30,6 +32,7 @@ mod queue;
 mod read;
 mod references;
 mod release;
+mod shared;
 mod state;
 mod steps;
 pub(crate) mod transfer;
@@ -48,6 +51,7 @@ pub use self::idempotence::{Message, ProducerInfo, Retention};
 pub use self::info::{
     ConsumerInfo, GroupInfo, PendingSummary, StreamDetails, StreamInfo, StreamReport,
 };
+pub use self::join::{Fields, SharedProgress, StreamJoin};
 pub use self::pending::{Delivery, PendingEntry, PendingFilter};
 pub use self::read::{
     ClaimingRead, GroupRead, Idleness, ReadItem, ReadStart, VisitClaimingRead, VisitRead,

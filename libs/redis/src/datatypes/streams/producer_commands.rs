@@ -5,11 +5,14 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 use super::commands::{add_entry, check_addition};
 use super::idempotence::{self, Message, Retention};
 use super::references::References;
-use super::{AddOptions, entries, steps};
+use super::{AddOptions, entries, shared, steps};
 use crate::collection::Collection;
 use crate::db::Db;
 use crate::layout::stream_id::{NewId, StreamId};
 use crate::layout::value::Type;
+
+/// A retry in another region would not be recognized.
+const UNMERGEABLE: &str = "idempotent producers";
 
 impl Db<'_> {
     /// XADD with IDMP: like [`stream_add_with`](Self::stream_add_with), but if the stream remembers
@@ -25,6 +28,7 @@ impl Db<'_> {
     ) -> Result<Option<StreamId>> {
         check_addition(fields, options)?;
         let mut stream = self.write_collection(key, Type::Stream).await?;
+        shared::check_local(&stream, UNMERGEABLE)?;
         if options.only_if_present && !stream.exists() {
             return Ok(None);
         }
@@ -93,6 +97,7 @@ impl Db<'_> {
 
     async fn existing_stream<'c>(&'c mut self, key: &'c [u8]) -> Result<Collection<'c>> {
         let stream = self.write_collection(key, Type::Stream).await?;
+        shared::check_local(&stream, UNMERGEABLE)?;
         if stream.exists() { Ok(stream) } else { Err(Refusal::NO_SUCH_KEY) }
     }
 }

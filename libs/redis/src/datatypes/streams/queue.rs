@@ -38,7 +38,7 @@ impl Lane {
     }
 }
 
-fn prefix(group: Owner, rest: &[u8]) -> Bytes {
+pub(super) fn prefix(group: Owner, rest: &[u8]) -> Bytes {
     Owner::STREAM.key(&group.key(rest))
 }
 

@@ -9,7 +9,7 @@ use super::entries::{self, EntryRef};
 use super::groups::ConsumerName;
 use super::pending::{Cursor, Delivery, Pending};
 use super::state::State;
-use super::steps;
+use super::{shared, steps};
 use crate::collection::{Collection, Deque, End};
 use crate::layout::stream_id::StreamId;
 
@@ -141,19 +141,30 @@ pub(super) async fn deliver_new(
     let len = Deque::len(stream);
     let after = group.last_id;
     let mut pending_ids = SmallVec::<[StreamId; 16]>::new();
+    let is_shared = stream.has_shared_key();
+    if is_shared {
+        pending_ids.extend(shared::take_late(stream, group.owner, read.count, visit).await?);
+    }
+    let late = pending_ids.len();
+    group.entries_read = group.entries_read.map(|read| read.wrapping_add(late as u64));
     let mut deliver = |entry: EntryRef<'_>| {
         group.entries_read = state.count_read(len, group.last_id, entry.id, group.entries_read);
         group.last_id = entry.id;
-        if !read.skips_pending {
+        if !read.skips_pending || is_shared {
             pending_ids.push(entry.id);
         }
         visit(ReadItem::Entry(entry));
     };
-    let delivered = entries::visit_after(stream, after, read.count, &mut deliver).await?;
+    let delivered =
+        late + entries::visit_after(stream, after, read.count - late, &mut deliver).await?;
     if delivered > 0 {
         group.advance(stream, read.name.group).await?;
     } else if read.is_retry {
         return Ok(0);
+    }
+    if is_shared && read.skips_pending {
+        shared::acknowledge(stream, (read.name.group, group), &pending_ids).await?;
+        pending_ids.clear();
     }
     let mut consumer = Consumer::seen_now(stream, group.owner, read.name).await?;
     for (done, &id) in pending_ids.iter().enumerate() {

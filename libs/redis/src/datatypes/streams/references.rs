@@ -9,9 +9,10 @@ use ferrokit_protocol::refusal::Result;
 use super::directory::Group;
 use super::entries::{self, Label};
 use super::pending::Pending;
+use super::shared::{self, Marks};
 use super::state::State;
-use super::trim::{Threshold, Trim};
-use super::{notify, steps};
+use super::trim::{Threshold, Trim, shared_node_len};
+use super::{PENDING, notify, steps};
 use crate::collection::{Collection, Deque, End};
 use crate::layout::stream_id::StreamId;
 
@@ -48,6 +49,7 @@ pub(super) async fn remove_ids(
     let mut state = State::of(stream)?;
     let len_before = Deque::len(stream);
     let mut outcomes = Vec::with_capacity(ids.len());
+    let mut shared_ids = Vec::new();
     for (done, &id) in ids.iter().enumerate() {
         stream.pace(done).await;
         if let Some((name, group)) = acknowledger {
@@ -57,6 +59,7 @@ pub(super) async fn remove_ids(
             };
             pending.remove(stream, group.owner).await?;
             stream.describe_with(|out| steps::acknowledge(out, name, id));
+            shared_ids.extend(stream.is_shared().then_some(id));
         }
         outcomes.push(if !referrers.release(stream, id).await? {
             Removal::Referred
@@ -74,6 +77,9 @@ pub(super) async fn remove_ids(
     if Deque::len(stream) < len_before {
         state.save(stream);
         notify(stream, "xdel");
+    }
+    if let Some(acknowledger) = acknowledger.filter(|_| !shared_ids.is_empty()) {
+        shared::acknowledge(stream, acknowledger, &shared_ids).await?;
     }
     stream.without_waking().commit().await?;
     Ok(outcomes)
@@ -146,7 +152,10 @@ async fn ids_of_node(stream: &mut Collection<'_>, rank: usize) -> Result<Vec<Str
         ids.push(label.id);
         ControlFlow::Continue(())
     };
-    let ranks = rank..Deque::len(stream);
+    let ranks = match stream.has_shared_key() {
+        true => rank..rank + shared_node_len(stream.store()),
+        false => rank..Deque::len(stream),
+    };
     entries::search_labels(stream, ranks, End::Front, &mut keep).await?;
     Ok(ids)
 }
@@ -177,6 +186,12 @@ impl Referrers {
             return Ok(false);
         }
         for (done, (name, group)) in self.groups.iter().enumerate() {
+            if self.references == References::Respect
+                && stream.has_shared_key()
+                && PENDING.get(stream, &Marks::Late.key(group.owner, id)).await?.is_some()
+            {
+                return Ok(false);
+            }
             match Pending::find(stream, group.owner, id).await? {
                 Some(_) if self.references == References::Respect => return Ok(false),
                 Some(pending) => {

@@ -30,6 +30,15 @@ pub(super) fn add<'a>(
     steps.add_alone("xadd", &items);
 }
 
+/// Adds an entry of another region, whose id is not above the last one.
+pub(super) fn insert(steps: &mut Steps, id: StreamId, fields: &[(&[u8], &[u8])]) {
+    let id = text(id);
+    let mut items = vec![Argument(&id)];
+    items.extend(fields.iter().map(|(name, value)| Item::Put(name, value)));
+    items.push(Item::Note(b"inserted", b"1"));
+    steps.add_alone("xadd", &items);
+}
+
 /// Adds an entry that the original does not have. A trim must follow.
 pub(super) fn add_placeholder(steps: &mut Steps, id: StreamId) {
     let note = Item::Note(b"placeholder", b"1");

@@ -79,6 +79,13 @@ impl Trim {
             Self::Exact(Threshold::MinId(id)) => {
                 (entries::count_below(stream, state, id).await?, None)
             }
+            Self::Approximate { .. } if stream.has_shared_key() => {
+                let (threshold, limit) = self.bounds(stream.store());
+                let beyond = count_beyond(stream, state, threshold).await?;
+                let count = beyond.min(limit);
+                let is_all = count == Deque::len(stream);
+                (if is_all { count } else { count - count % shared_node_len(stream.store()) }, None)
+            }
             Self::Approximate { .. } => {
                 let (threshold, limit) = self.bounds(stream.store());
                 whole_nodes(stream, state, threshold, limit).await?
@@ -91,6 +98,23 @@ impl Trim {
         }
         state.front = front.unwrap_or(state.front);
         Ok(count)
+    }
+}
+
+/// Other regions can insert any number of entries into a node, which no limit would then allow to
+/// remove. So a shared stream is trimmed as if its nodes had this many entries.
+pub(super) fn shared_node_len(store: &Store) -> usize {
+    default_limit(store) / 100
+}
+
+async fn count_beyond(
+    stream: &mut Collection<'_>,
+    state: &State,
+    threshold: Threshold,
+) -> Result<usize> {
+    match threshold {
+        Threshold::MaxLen(kept) => Ok(Deque::len(stream).saturating_sub(kept)),
+        Threshold::MinId(id) => entries::count_below(stream, state, id).await,
     }
 }
 
@@ -121,10 +145,7 @@ async fn whole_nodes(
     if !may_go(first_node_at_least) {
         return Ok((0, None));
     }
-    let removable = limit.min(match threshold {
-        Threshold::MaxLen(kept) => len.saturating_sub(kept),
-        Threshold::MinId(id) => entries::count_below(stream, state, id).await?,
-    });
+    let removable = limit.min(count_beyond(stream, state, threshold).await?);
     // All nodes before that of the last removable entry go, so the search can begin there.
     let start = match removable > COUNTED_ENTRIES_MAX {
         true => entries::start_of_node(stream, removable - 1).await?,

@@ -6,7 +6,7 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::StringEntry;
 use crate::algorithms::decimal::{self, Number};
-use crate::db::Db;
+use crate::db::{Counting, Db, Intent};
 use crate::listeners::events::Event;
 use crate::write_path::Expiry;
 
@@ -60,7 +60,7 @@ impl Db<'_> {
             let added = added.ok_or(Refusal::text("ERR applied increment would overflow"))?;
             Ok((Some(sum.to_string()), (sum, added)))
         };
-        self.change_counter(key, increment, "incrby", compute).await
+        self.change_counter(key, increment, ("incrby", Counting::Integer), compute).await
     }
 
     /// INCREX with BYFLOAT: returns both numbers as INCRBYFLOAT prints them.
@@ -93,7 +93,8 @@ impl Db<'_> {
             };
             Ok((Some(sum.clone()), (sum, added)))
         };
-        self.change_counter(key, increment, "incrbyfloat", compute).await
+        let counting = Counting::Decimal(increment.delta);
+        self.change_counter(key, increment, ("incrbyfloat", counting), compute).await
     }
 
     /// `compute` returns the new text, unless the key stays unchanged, and the answer.
@@ -101,7 +102,7 @@ impl Db<'_> {
         &mut self,
         key: &[u8],
         increment: BoundedIncrement<N>,
-        event: &'static str,
+        (event, counting): (&'static str, Counting),
         compute: impl Fn(Option<&[u8]>) -> Result<(Option<String>, T)> + Sync,
     ) -> Result<T> {
         let now = self.now();
@@ -129,7 +130,12 @@ impl Db<'_> {
             out.extend_from_slice(text.as_bytes());
             Update::Put { expire_at }
         };
-        self.update(key, &mut change).await?;
+        let is_chosen = increment.expiry != Expiry::Keep && !increment.keeps_expiry;
+        let intent = Intent { sets_lifetime: is_chosen.then_some(true), counting: Some(counting) };
+        match self.is_shared(key) {
+            true => self.count_shared(key, intent, &mut change).await?,
+            false => self.update(key, &mut change).await?,
+        };
         let (_, answer) = outcome?;
         events[0].into_iter().for_each(|event| self.happened(event, key));
         events[1].into_iter().for_each(|event| self.notify(event, key));

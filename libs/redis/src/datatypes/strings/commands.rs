@@ -13,7 +13,7 @@ use super::{Edit, Rewrite, SetOptions, StringEntry};
 use crate::algorithms::bits::span_between;
 use crate::algorithms::decimal::{self, Number};
 use crate::concurrency::Boxed;
-use crate::db::{Db, ManyVisitor, PLAIN_PUTS_MAX, PlainPut, whole};
+use crate::db::{Counting, Db, Intent, ManyVisitor, PLAIN_PUTS_MAX, PlainPut, whole};
 use crate::layout::type_name::KeyType;
 use crate::layout::value::{StringWriter, Value, encode_string};
 use crate::listeners::events::Event;
@@ -79,7 +79,7 @@ impl Db<'_> {
         value: &[u8],
         expire_at: Option<UnixMillis>,
     ) -> Result<()> {
-        if self.store.is_recording()
+        if (self.store.is_recording() || self.is_shared(key))
             && self.try_put_one_recorded(PlainPut { key, value, expire_at }).await?
         {
             return Ok(());
@@ -159,7 +159,8 @@ impl Db<'_> {
             let kept = current.and_then(|entry| entry.expire_at);
             Update::Put { expire_at: options.expiry.applied_to(kept) }
         };
-        let decision = self.update_quietly(key, &mut change).await?;
+        let intent = Intent::of_set(options.expiry);
+        let decision = self.intending(intent).update_quietly(key, &mut change).await?;
         self.looked_up(key, existed);
         if decision.is_new() {
             self.notify(Event::NEW, key);
@@ -176,6 +177,10 @@ impl Db<'_> {
         condition: Condition,
         expiry: Expiry,
     ) -> Result<bool> {
+        // Only that way tells the replicator whether the lifetime is kept.
+        if self.is_shared(key) {
+            return self.put_locked_if(key, stored, condition, expiry).await;
+        }
         if self.needs_page(key, stored) {
             return self.put_paged_if(key, stored, condition, expiry).await;
         }
@@ -210,7 +215,8 @@ impl Db<'_> {
             let mut db = self.within(&mut scope);
             let before = db.peek_expiry(key).await?;
             if condition.holds(before.is_some()) {
-                db.put_stored(key, stored, expiry.applied_to(before.flatten())).await?;
+                let expire_at = expiry.applied_to(before.flatten());
+                db.intending(Intent::of_set(expiry)).put_stored(key, stored, expire_at).await?;
             } else if before.is_some() {
                 db.touch(key);
             }
@@ -347,7 +353,12 @@ impl Db<'_> {
             }
             Update::Put { expire_at: current.and_then(|entry| entry.expire_at) }
         };
-        self.update(key, &mut change).await?;
+        match self.is_shared(key) {
+            true => {
+                self.count_shared(key, Intent::counting(Counting::Integer), &mut change).await?
+            }
+            false => self.update(key, &mut change).await?,
+        };
         let sum = outcome?;
         self.happened(Event::string("incrby"), key);
         Ok(sum)
@@ -371,7 +382,13 @@ impl Db<'_> {
             }
             Update::Put { expire_at: current.and_then(|entry| entry.expire_at) }
         };
-        self.update(key, &mut change).await?;
+        match self.is_shared(key) {
+            true => {
+                self.count_shared(key, Intent::counting(Counting::Decimal(delta)), &mut change)
+                    .await?
+            }
+            false => self.update(key, &mut change).await?,
+        };
         let sum = outcome?;
         self.happened(Event::string("incrbyfloat"), key);
         Ok(sum)
@@ -411,6 +428,7 @@ impl Db<'_> {
         let locked = self.key_set(pairs.iter().map(|(key, _)| *key));
         let mut scope = self.begin(locked).await;
         let mut db = self.within(&mut scope);
+        let mut db = db.intending(Intent::of_set(expiry));
         if condition != Condition::Always {
             for (done, (key, _)) in pairs.iter().enumerate() {
                 if done >= PLAIN_PUTS_MAX {
@@ -537,7 +555,8 @@ impl Db<'_> {
             let kept = current.and_then(|entry| entry.expire_at);
             Update::Put { expire_at: options.expiry.applied_to(kept) }
         };
-        let decision = self.update_quietly(key, &mut change).await?;
+        let intent = Intent::of_set(options.expiry);
+        let decision = self.intending(intent).update_quietly(key, &mut change).await?;
         if options.gets {
             self.looked_up(key, decision.existed);
         }

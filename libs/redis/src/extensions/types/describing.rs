@@ -56,6 +56,12 @@ impl ValueWriter<'_> {
         self.collection.is_described()
     }
 
+    /// Whether other regions get the steps. Only then may those have an [`Item::Hidden`].
+    #[inline]
+    pub fn is_shared(&self) -> bool {
+        self.collection.is_shared()
+    }
+
     /// Whether a feed wants [`Item::Before`] for the elements that a step replaces or removes.
     #[inline]
     pub fn wants_old_values(&self) -> bool {

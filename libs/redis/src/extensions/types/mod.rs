@@ -39,6 +39,7 @@
 
 mod commands;
 mod describing;
+mod elements;
 mod links;
 mod prefetch;
 mod reader;
@@ -53,6 +54,7 @@ use ferrokit_protocol::refusal::Result;
 pub(crate) use self::commands::{dump, restore, size};
 pub use self::describing::{LinkedValue, StepWriter};
 pub(crate) use self::describing::{list_steps, visit_elements};
+pub use self::elements::{BRANCH, ElementEdit, ElementFuture, ElementTree, VisitElement};
 pub(crate) use self::links::LinkSteps;
 pub use self::reader::{ValueReader, VisitEntry};
 pub use self::registry::RegisterTypeError;
@@ -88,6 +90,9 @@ pub trait ValueType: Send + Sync + 'static {
     /// Whether a payload whose only item is 0 is a value without elements. The import of a file
     /// leaves such a key out, as it does an empty list.
     const PAYLOAD_BEGINS_WITH_COUNT: bool = false;
+
+    /// Regions: shows a value as the elements that they merge.
+    const ELEMENT_TREE: Option<&'static dyn ElementTree> = None;
 
     /// DUMP: writes a value as the items of a payload.
     fn dump(

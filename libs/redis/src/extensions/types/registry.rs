@@ -7,6 +7,7 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::ValueType;
 use super::describing::{LinkedValue, StepWriter};
+use super::elements::ElementTree;
 use super::reader::{ValueReader, VisitEntry};
 use super::writer::ValueWriter;
 use crate::concurrency::Boxed;
@@ -38,6 +39,7 @@ impl Store {
             payload_version: T::PAYLOAD_VERSION,
             oldest_payload_version: T::OLDEST_PAYLOAD_VERSION,
             payload_begins_with_count: T::PAYLOAD_BEGINS_WITH_COUNT,
+            element_tree: T::ELEMENT_TREE,
             rust_type: TypeId::of::<T>(),
             methods: Arc::new(value_type),
         };
@@ -74,6 +76,7 @@ pub(crate) struct Registered {
     pub(super) payload_version: u16,
     oldest_payload_version: u16,
     payload_begins_with_count: bool,
+    pub(super) element_tree: Option<&'static dyn ElementTree>,
     rust_type: TypeId,
     pub(super) methods: Arc<dyn Methods>,
 }

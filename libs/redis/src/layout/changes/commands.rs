@@ -96,6 +96,7 @@ impl Change<'_> {
                 Item::Put(name, value) => arguments.extend([name, value]),
                 Item::Scored(member, score) => arguments.extend([score, member]),
                 Item::Before(..) | Item::BeforeValue(_) | Item::Note(..) => {}
+                Item::Hidden(..) | Item::Unchanged(..) | Item::Increment(_) => {}
             }
         }
         arguments

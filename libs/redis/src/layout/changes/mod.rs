@@ -13,6 +13,7 @@
 //! `key`, `command` and `bytes` begin with their length. Lengths and other numbers are LEB128.
 
 mod commands;
+mod hidden;
 mod item;
 mod steps;
 
@@ -20,7 +21,9 @@ use ferrokit_engine::{KeyspaceId, UnixMillis};
 use ferrokit_primitives::leb128;
 
 pub(crate) use self::commands::{SET_ASIDE, TAKE_BACK};
-pub use self::item::Item;
+pub(crate) use self::hidden::Audience;
+pub use self::hidden::Hints;
+pub use self::item::{Arithmetic, Increment, Item};
 pub use self::steps::Steps;
 pub(crate) use self::steps::{STEP_ELEMENTS_MAX, push_step};
 use super::type_name::{KeyType, TypeName};
@@ -103,6 +106,8 @@ pub struct Subject<'a> {
     pub key_type: Option<KeyType>,
     /// The key's expiry after the change. For [`Op::Expire`], the one that has passed.
     pub expire_at: Option<UnixMillis>,
+    /// What only a [replicator](crate::shared) learns.
+    pub hints: Hints,
     /// Whether the key may have had an expiry before the change.
     pub(crate) had_expiry: bool,
     /// The one feed that the change is for. It has changed no data then.
@@ -114,7 +119,22 @@ impl<'a> Subject<'a> {
     pub(crate) const BYTES_BESIDE_KEY: usize = 32;
 
     pub(crate) fn new(op: Op, database: KeyspaceId, key: &'a [u8]) -> Self {
-        Self { op, database, key, key_type: None, expire_at: None, had_expiry: false, feed: None }
+        Self {
+            op,
+            database,
+            key,
+            key_type: None,
+            expire_at: None,
+            hints: Hints::default(),
+            had_expiry: false,
+            feed: None,
+        }
+    }
+
+    /// The subject of the next change of the same write.
+    pub(crate) fn continued(&self) -> Self {
+        let hints = Hints { audience: self.hints.audience, ..Hints::default() };
+        Self { op: Op::Update, hints, ..*self }
     }
 
     /// Appends a change of this subject.
@@ -128,13 +148,13 @@ impl<'a> Subject<'a> {
         for step in steps.iter() {
             self.encode(out);
             out.extend_from_slice(step);
-            self.op = Op::Update;
+            *self = self.continued();
         }
     }
 
     /// Appends the change that gives the key the expiry of this subject.
     pub(crate) fn push_expiry(&self, out: &mut Vec<u8>) {
-        let update = Self { op: Op::Update, ..*self };
+        let update = self.continued();
         match self.expire_at {
             Some(at) => update.push(out, "pexpireat", &[Item::Argument(&text_of(at))]),
             None => update.push(out, "persist", &[]),
@@ -146,7 +166,8 @@ impl<'a> Subject<'a> {
         let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
         let flags = flag(self.expire_at.is_some(), HAS_EXPIRY)
             | flag(self.had_expiry, HAD_EXPIRY)
-            | flag(self.feed.is_some(), HAS_FEED);
+            | flag(self.feed.is_some(), HAS_FEED)
+            | self.hints.flags();
         out.extend([self.op as u8, flags, self.database.0 as u8]);
         if let Some(KeyType::Module(name)) = self.key_type {
             out.push(MODULE_TYPE);
@@ -182,6 +203,7 @@ impl<'a> Subject<'a> {
             key,
             key_type,
             expire_at: number_if(HAS_EXPIRY)?.map(UnixMillis),
+            hints: Hints::of(flags),
             had_expiry: flags & HAD_EXPIRY != 0,
             feed: number_if(HAS_FEED)?,
         })
@@ -277,7 +299,7 @@ pub(crate) fn push_string(
         out.extend_from_slice(old);
     });
     for piece in rest.chunks(piece_bytes) {
-        Subject { op: Op::Update, ..subject }.push(out, "append", &[Item::Value(piece)]);
+        subject.continued().push(out, "append", &[Item::Value(piece)]);
     }
 }
 

@@ -27,6 +27,8 @@ struct OpenStep {
     /// Its command and leading arguments.
     lead: Range<usize>,
     elements: usize,
+    /// They do not count, so that a feed has the same entries whether a key is shared or not.
+    hidden_bytes: usize,
 }
 
 impl Steps {
@@ -40,16 +42,23 @@ impl Steps {
         let lead = end + LEN_BYTES..self.bytes.len();
         let has_room = |last: &OpenStep| {
             last.elements < STEP_ELEMENTS_MAX
-                && end - last.lead.start < STEP_BYTES_MAX
+                && end - last.lead.start - last.hidden_bytes < STEP_BYTES_MAX
                 && self.bytes[last.lead.clone()] == self.bytes[lead.clone()]
         };
         let joined = self.last.take().filter(has_room);
         if joined.is_some() {
             self.bytes.truncate(end);
         }
-        let last = self.last.insert(joined.unwrap_or(OpenStep { lead, elements: 0 }));
-        last.elements += 1;
-        element.iter().for_each(|item| item.encode(&mut self.bytes));
+        let last =
+            self.last.insert(joined.unwrap_or(OpenStep { lead, elements: 0, hidden_bytes: 0 }));
+        last.elements += usize::from(!matches!(element, [.., Item::Unchanged(..)]));
+        for item in element {
+            let start = self.bytes.len();
+            item.encode(&mut self.bytes);
+            if item.is_hidden() {
+                last.hidden_bytes += self.bytes.len() - start;
+            }
+        }
         write_len(&mut self.bytes, last.lead.start);
     }
 

@@ -2,6 +2,7 @@
 
 mod deadlines;
 mod journal;
+mod shared;
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -13,6 +14,8 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 
 pub(crate) use self::deadlines::{DeadlineName, DeadlineSchedule};
 pub(crate) use self::journal::{Journal, Slot};
+use self::shared::Membership;
+pub use self::shared::SharedKeys;
 use super::Store;
 use crate::layout::keyspaces::is_database;
 use crate::listeners::readers::{Coverage, Readers};
@@ -26,6 +29,7 @@ pub(crate) const IS_FEED: Refusal = Refusal::text(
 #[derive(Default)]
 pub(crate) struct Recording {
     is_on: AtomicBool,
+    pub(crate) membership: Membership,
     readers: RwLock<Arc<Readers>>,
     /// Functions of a later room, which read values.
     pub(crate) lookups: OnceLock<Box<dyn Any + Send + Sync>>,
@@ -102,6 +106,12 @@ impl Store {
     /// The readers of the changes of a key. They stay the same while the caller holds the key.
     #[inline]
     pub(crate) fn coverage(&self, keyspace: KeyspaceId, key: &[u8]) -> Coverage {
+        self.local_coverage(keyspace, key).shared_if(self.is_in_shared_scope(keyspace, key))
+    }
+
+    /// Like [`coverage`](Self::coverage), without the replicator.
+    #[inline]
+    pub(crate) fn local_coverage(&self, keyspace: KeyspaceId, key: &[u8]) -> Coverage {
         if self.is_recording() { self.look_up_coverage(keyspace, key) } else { Coverage::default() }
     }
 
@@ -117,7 +127,7 @@ impl Store {
     /// Whether a key is the stream of a [feed](crate::feeds). On a replica none is.
     #[inline]
     pub fn is_feed(&self, database: KeyspaceId, key: &[u8]) -> bool {
-        self.coverage(database, key).is_feed
+        self.local_coverage(database, key).is_feed
     }
 
     /// Checks that a key may be written.

@@ -10,6 +10,7 @@ use crate::layout::journal::OPERATION;
 use crate::layout::type_name::KeyType;
 use crate::layout::value::Type;
 use crate::listeners::readers::Readers;
+use crate::store::Store;
 use crate::store::recording::IS_FEED;
 use crate::write_path::recording::{Record, Source, WholeKey, WholeReason};
 use crate::write_path::{Overlay, Tally};
@@ -21,10 +22,11 @@ impl CommitGuard<'_> {
     /// A value that only the commit would decide is read here, so it can conflict.
     ///
     /// # Errors
-    /// If a feed is full, or its stream is replaced; `Unsupported` for a captured key with a
+    /// If a feed is full, or its stream is replaced; `NOMERGE` for a shared key; `Unsupported` for a captured key with a
     /// versionstamp; the engine's errors.
     pub async fn record(&mut self, transaction: &mut dyn Transaction) -> Result<()> {
         let Self { store, set, .. } = *self;
+        set.check_all_local(store)?;
         if !store.is_recording() || set.writes.is_empty() && set.stamped.is_empty() {
             return Ok(());
         }
@@ -49,7 +51,7 @@ impl CommitGuard<'_> {
                 record.pass_on_if_long().await?;
             }
         }
-        record.seal(store.now()).await?;
+        record.seal(None).await?;
         let mut batch = WriteBatch::new();
         record.add_to(&mut batch);
         self.options = record.options(&self.options);
@@ -64,6 +66,15 @@ impl CommitGuard<'_> {
 }
 
 impl WriteSet {
+    fn check_all_local(&self, store: &Store) -> Result<()> {
+        let stamped = self.stamped.iter().map(|(name, _)| name);
+        let mut names = self.keys().map(|write| &write.name).chain(stamped);
+        if names.any(|name| store.shares(name.keyspace, &name.key)) {
+            return Err(store.no_merge("an optimistic transaction cannot write a shared key"));
+        }
+        Ok(())
+    }
+
     fn check_stamped(&self, readers: &Readers) -> Result<()> {
         let mut names = self.stamped.iter().map(|(name, _)| name);
         let Some(name) = names.find(|it| readers.coverage(it.keyspace, &it.key).is_recorded) else {

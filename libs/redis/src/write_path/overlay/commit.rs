@@ -15,7 +15,7 @@ use crate::layout::type_name::KeyType;
 use crate::listeners::events::ClientId;
 use crate::store::Store;
 use crate::store::pages_among;
-use crate::write_path::recording::Record;
+use crate::write_path::recording::{Record, append};
 use crate::write_path::tally::Tally;
 use crate::write_path::write::Write;
 
@@ -46,7 +46,7 @@ impl Overlay {
             _passes = store.followers().admit(|| self.written_keys()).await;
         }
         let has_writes = self.written().next().is_some() || self.places.moved().next().is_some();
-        if has_writes || self.has_changes() {
+        if has_writes || self.has_changes() || !self.described.beside.is_empty() {
             if self.uncopied.is_due(store) {
                 Box::pin(self.copy_expiring(store)).await?;
             }
@@ -58,7 +58,7 @@ impl Overlay {
                 Ok(is_joined) => {
                     // After a crash, a participant's logged entry must not meet an older key.
                     let options = if is_joined { store.logged(options) } else { *options };
-                    match store.is_recording() && !self.described.is_unrecorded {
+                    match self.needs_record(store) {
                         true => self.write_recorded(store, &options, tally).await,
                         false => self.write_entries(store, &options, None, tally).await,
                     }
@@ -173,6 +173,10 @@ impl Overlay {
                 (None, Some(value)) => _ = batch.writes.put(*keyspace, key, value, expire_at),
                 (None, None) => _ = batch.writes.delete(*keyspace, key),
             }
+        }
+        if self.described.is_join || !self.described.beside.is_empty() {
+            options = store.logged(&options);
+            append(&mut batch.writes, &self.described.beside);
         }
         if let Some(record) = record {
             record.add_to(&mut batch.writes);

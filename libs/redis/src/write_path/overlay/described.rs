@@ -3,7 +3,7 @@
 
 use std::mem::take;
 
-use ferrokit_engine::KeyspaceId;
+use ferrokit_engine::{KeyspaceId, WriteBatch};
 use ferrokit_protocol::refusal::Result;
 
 use super::{Overlay, PendingWrite};
@@ -29,12 +29,16 @@ pub(crate) struct Described {
     pub(crate) listed: Vec<WholeKey>,
     /// A write is under way that will describe itself, so its inner steps must not.
     pub(crate) is_within_write: bool,
-    /// The store itself writes. No full feed refuses that.
+    /// The store itself writes. No full feed refuses that, and no other region gets it.
     pub(crate) is_upkeep: bool,
     /// Why the store removes keys.
     pub(crate) cause: Option<&'static str>,
     /// The keys only change their store, which is no change of the data.
     pub(crate) is_unrecorded: bool,
+    /// The writes come from other regions, so the replicator does not get them.
+    pub(crate) is_join: bool,
+    /// The entries that regions keep beside the keys. No read of the transaction finds them.
+    pub(crate) beside: WriteBatch,
 }
 
 /// How much of a key's writes the changes say.
@@ -72,6 +76,23 @@ impl Overlay {
         }
     }
 
+    /// Whether the replicator gets the writes of shared keys.
+    #[inline]
+    pub(crate) fn is_captured(&self) -> bool {
+        !(self.described.is_join || self.described.is_unrecorded || self.described.is_upkeep)
+    }
+
+    /// Whether the commit may have a reader.
+    #[inline]
+    pub(super) fn needs_record(&self, store: &Store) -> bool {
+        // A database with shared keys never leaves its place.
+        let is_shared =
+            |it: &PendingWrite| store.is_in_shared_scope(it.name.keyspace, &it.name.key);
+        let has_shared = || self.has_changes() || self.written().any(is_shared);
+        store.is_recording() && !self.described.is_unrecorded
+            || store.has_shared_keys() && self.is_captured() && has_shared()
+    }
+
     /// Whether the commit has a record, even if it writes nothing else.
     pub(super) fn has_changes(&self) -> bool {
         !self.described.changes.is_empty() || !self.described.listed.is_empty()
@@ -84,10 +105,11 @@ impl Overlay {
         tally: &mut Tally,
     ) -> Result<Record<'s>> {
         let readers = store.readers();
-        let mut whole_keys = self.undescribed_keys(&readers)?;
+        let mut whole_keys = self.undescribed_keys(store, &readers)?;
         whole_keys.append(&mut self.described.listed);
         let mut record = Record::new(store, readers, take(&mut self.described.changes));
         record.is_upkeep = self.described.is_upkeep;
+        record.is_captured &= self.is_captured();
         record.shrinks = self.shrinks() || self.only_deletes();
         for key in &whole_keys {
             let source = Source { overlay: self, base: None };
@@ -95,7 +117,7 @@ impl Overlay {
             record.pass_on_if_long().await?;
             store.pause().await;
         }
-        record.seal(self.frozen_at.unwrap_or_else(|| store.now())).await?;
+        record.seal(Some(self)).await?;
         Ok(record)
     }
 
@@ -106,7 +128,7 @@ impl Overlay {
     }
 
     /// The keys that have a reader, and writes that no change says.
-    fn undescribed_keys(&self, readers: &Readers) -> Result<Vec<WholeKey>> {
+    fn undescribed_keys(&self, store: &Store, readers: &Readers) -> Result<Vec<WholeKey>> {
         let mut keys = Vec::new();
         for entry in self.written() {
             let database = self.places.database_at(entry.name.keyspace);
@@ -117,14 +139,16 @@ impl Overlay {
             if entry.is_described() {
                 continue;
             }
-            let coverage = readers.coverage(database, &entry.name.key);
+            let key = &entry.name.key;
+            let is_in_scope = self.is_captured() && store.is_in_shared_scope(database, key);
+            let coverage = readers.coverage(database, key).shared_if(is_in_scope);
             if coverage.is_feed && !may_be_stream(entry) {
                 return Err(IS_FEED);
             }
             if coverage.is_recorded {
                 let last_type = entry.description.last_type;
                 let reason = last_type.map_or(WholeReason::Written, WholeReason::PartlyDescribed);
-                keys.push(WholeKey { name: KeyName::new(database, &entry.name.key), reason });
+                keys.push(WholeKey { name: KeyName::new(database, key), reason });
             }
         }
         Ok(keys)

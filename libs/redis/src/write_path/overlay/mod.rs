@@ -372,6 +372,7 @@ impl Overlay {
     fn forget_entries(&mut self) {
         self.entries.clear();
         self.indexes.clear();
+        self.described.beside.clear();
         self.new_collections.clear();
         self.added_keys.clear();
         self.emptied.clear();

@@ -1,14 +1,17 @@
-//! How a commit makes the record of its changes, for [feeds](crate::feeds) and a [`Tap`](crate::changes::Tap).
+//! How a commit makes the record of its changes, for [feeds](crate::feeds), a [`Tap`](crate::changes::Tap)
+//! and a [replicator](crate::shared).
 //!
 //! A write of a key that they read *describes* what it does, in its draft, in its overlay or
 //! as a plain put. A key whose writes were not all described is recorded as its whole new value, so no
 //! write can be missed.
 
+mod capturing;
 mod record;
 mod tap;
 
 use ferrokit_engine::{KeyspaceId, KvRead};
 
+pub(crate) use self::capturing::{Capturer, append};
 pub(crate) use self::record::Record;
 pub use self::tap::Cut;
 use super::overlay::Overlay;

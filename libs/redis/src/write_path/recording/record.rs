@@ -5,10 +5,11 @@ use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ferrokit_engine::{Error, UnixMillis, WriteBatch, WriteOptions, shrinking};
+use ferrokit_engine::{Error, WriteBatch, WriteOptions, shrinking};
 use ferrokit_protocol::refusal::{Refusal, Result};
 use smallvec::SmallVec;
 
+use super::capturing::Capturing;
 use super::tap::Tapping;
 use crate::concurrency::Boxed;
 use crate::layout::changes::{Change, Changes, Item};
@@ -20,6 +21,7 @@ use crate::layout::keyspaces::JOURNAL;
 use crate::listeners::follow::Followers;
 use crate::listeners::readers::{OpenFeed, Readers};
 use crate::store::Store;
+use crate::write_path::overlay::Overlay;
 use crate::write_path::write::Write;
 
 /// A record has at most this in its commit's batch. The rest is written ahead, in parts.
@@ -40,6 +42,8 @@ pub(crate) struct Record<'s> {
     pub(crate) changes: Vec<u8>,
     /// Whether the store itself writes, so that no full feed refuses it.
     pub(crate) is_upkeep: bool,
+    /// Whether the replicator gets the changes of shared keys.
+    pub(crate) is_captured: bool,
     /// Whether a full device should accept it.
     pub(crate) shrinks: bool,
     /// The changes for feeds that are in no part. They become the head.
@@ -51,6 +55,7 @@ pub(crate) struct Record<'s> {
     /// The feeds that had room for its first change.
     admitted: SmallVec<[u64; 2]>,
     tapping: Tapping,
+    capturing: Capturing,
 }
 
 impl<'s> Record<'s> {
@@ -61,6 +66,8 @@ impl<'s> Record<'s> {
             readers,
             changes,
             is_upkeep: false,
+            is_captured: store.has_shared_keys(),
+            capturing: Capturing::default(),
             shrinks: false,
             head: Vec::new(),
             parts: 0,
@@ -75,11 +82,14 @@ impl<'s> Record<'s> {
         if self.changes.len() >= PART_BYTES { self.pass_on().await } else { Ok(()) }
     }
 
-    /// Completes the record. Nothing but the write may follow.
-    pub(crate) async fn seal(&mut self, time: UnixMillis) -> Result<()> {
+    /// Completes the record. Nothing but the write may follow. `overlay` is that of the commit.
+    pub(crate) async fn seal(&mut self, overlay: Option<&mut Overlay>) -> Result<()> {
+        let frozen_at = overlay.as_deref().and_then(|it| it.frozen_at);
         self.pass_on().await?;
+        self.capturing.seal(self.store, &self.readers, overlay).await?;
         if !self.head.is_empty() || self.parts > 0 {
             let number = self.take_number().await?;
+            let time = frozen_at.unwrap_or_else(|| self.store.now());
             self.is_in_ring &= self.head.len() <= RING_HEAD_BYTES_MAX;
             let Self { parts, is_in_ring, .. } = *self;
             RecordHead { changes: &[], number, time, parts, is_in_ring }.push_end(&mut self.head);
@@ -96,7 +106,7 @@ impl<'s> Record<'s> {
 
     /// Whether it adds anything to the batch.
     pub(crate) fn is_stored(&self) -> bool {
-        self.number.is_some() || self.tapping.is_in_cut()
+        self.number.is_some() || self.tapping.is_in_cut() || self.capturing.is_stored()
     }
 
     pub(crate) fn add_to(&mut self, batch: &mut WriteBatch) {
@@ -108,11 +118,13 @@ impl<'s> Record<'s> {
             None => {}
         }
         self.tapping.add_to(batch);
+        self.capturing.add_to(batch);
     }
 
-    /// Tells the relay and the tap. The keys must still be locked.
+    /// Tells the readers. The keys must still be locked.
     pub(crate) fn end<T>(&mut self, written: &Result<T>) {
         self.tapping.end(written);
+        self.capturing.end(&self.readers, written.is_ok());
         if written.is_ok()
             && let Some(number) = self.number.take()
         {
@@ -126,9 +138,12 @@ impl<'s> Record<'s> {
         self.tapping.end::<()>(&Err(Refusal::text("ERR nothing was written")));
     }
 
-    /// Gives the changes so far to the journal and to the tap.
+    /// Gives the changes so far to their readers.
     async fn pass_on(&mut self) -> Result<()> {
-        let changes = take(&mut self.changes);
+        let mut changes = take(&mut self.changes);
+        if self.is_captured {
+            changes = self.capturing.split(self.store, &self.readers, changes)?;
+        }
         if !self.readers.feeds.is_empty() {
             self.pass_to_journal(&changes).await?;
         }
@@ -275,6 +290,7 @@ impl<'s> Record<'s> {
 
 impl Drop for Record<'_> {
     fn drop(&mut self) {
+        self.capturing.end(&self.readers, false);
         if let Some(number) = self.number {
             self.store.recording().journal.settle(number, None);
         }

@@ -1,0 +1,85 @@
+//! What a [`Collection`] does for a [shared key](crate::shared) beside describing its changes.
+
+use ferrokit_protocol::refusal::{Refusal, Result};
+
+use super::Collection;
+use crate::concurrency::Boxed;
+use crate::db::shared::{FIELD_EXPIRIES, TOO_MANY_CHANGES};
+use crate::layout::changes::Item;
+use crate::layout::kind::Kind;
+use crate::layout::value::Type;
+use crate::write_path::{Record, Write};
+
+impl Collection<'_> {
+    /// Describes an addition that changes nothing. It must still win over a concurrent removal.
+    #[inline]
+    pub(crate) fn describe_unchanged(&mut self, command: &str, name: &[u8], value: &[u8]) {
+        if self.is_shared() {
+            self.describe(command, &[], &[Item::Unchanged(name, value)]);
+        }
+    }
+
+    /// Whether the replicator has yet to learn of some members, which may all be unchanged.
+    #[inline]
+    pub(crate) fn has_shared_members(&self) -> bool {
+        self.is_shared()
+            && matches!(self.kind, Kind::Builtin(Type::Set | Type::SortedSet))
+            && self.draft.description.steps.bytes() > 0
+    }
+
+    /// Refuses to open a shared key for a type without a merge rule.
+    #[inline]
+    pub(super) fn check_merge_rule(&self) -> Result<()> {
+        if matches!(self.kind, Kind::Builtin(_)) || !self.db.is_shared(self.key) {
+            return Ok(());
+        }
+        self.db.store.check_merge_rule(self.kind)
+    }
+
+    /// Refuses a shared hash with fields that expire.
+    #[inline]
+    pub(crate) fn check_no_field_expiries(&self) -> Result<()> {
+        if self.deadline().is_some() && self.db.is_shared(self.key) {
+            return Err(self.db.store.no_merge(FIELD_EXPIRIES));
+        }
+        Ok(())
+    }
+
+    /// Refuses the changes of a command that other regions could not merge.
+    #[inline]
+    pub(super) fn check_mergeable(&self) -> Result<()> {
+        if self.is_shared() {
+            if !self.is_described() {
+                return Err(self.db.store.no_merge(TOO_MANY_CHANGES));
+            }
+            self.db.check_room_to_describe()?;
+        }
+        self.check_no_field_expiries()
+    }
+
+    /// Commits only the record, so that no client can tell.
+    pub(super) fn commit_unchanged(&mut self) -> Boxed<'_, ()> {
+        Box::pin(async move {
+            let mut changes = Vec::new();
+            self.push_changes(&mut changes, None);
+            if let Some(overlay) = self.db.overlay.as_deref_mut() {
+                // Otherwise the whole value is recorded, with these members.
+                if overlay.may_describe(self.db.keyspace, self.key) {
+                    overlay.described.changes.extend(changes);
+                }
+                return Ok(());
+            }
+            let store = self.db.store;
+            let mut record = Record::new(store, store.readers(), changes);
+            record.seal(None).await?;
+            let options = record.options(&self.db.write_options());
+            let batch = &mut self.draft.batch.writes;
+            record.add_to(batch);
+            let written = store.commit(Write::Batch(batch), &options).await.map_err(Refusal::from);
+            batch.clear();
+            record.end(&written);
+            self.db.tally.join(written?.ticket);
+            Ok(())
+        })
+    }
+}
