@@ -14,6 +14,20 @@ tests:
           - exp_labels: { job: ferrokit, instance: a, severity: critical }
             exp_annotations: { summary: a does not answer scrapes. }
 
+  - name: a region that is down is not also behind
+    interval: 1m
+    input_series:
+      - { series: 'ferrokit_region_peer_lag_seconds{job="ferrokit", instance="a", peer="us"}', values: 90x7 }
+      - { series: 'ferrokit_region_peer_down{job="ferrokit", instance="a", peer="us"}', values: 1x7 }
+      - { series: 'ferrokit_region_peer_lag_seconds{job="ferrokit", instance="a", peer="asia"}', values: 90x7 }
+      - { series: 'ferrokit_region_peer_down{job="ferrokit", instance="a", peer="asia"}', values: 0x7 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: FerrokitRegionBehind
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: a, peer: asia, severity: warning }
+            exp_annotations: { summary: The region asia lacks writes of a that are older than a minute. }
+
   - name: a replica is meant to refuse writes
     interval: 1m
     input_series:

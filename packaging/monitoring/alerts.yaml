@@ -255,6 +255,48 @@ groups:
           severity: warning
         annotations:
           summary: "The pipeline {{ $labels.pipeline }} of {{ $labels.instance }} delivers nothing."
+      - alert: FerrokitRegionFailed
+        expr: ferrokit_region_failed{job=~".*ferrokit.*"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot open its region."
+      - alert: FerrokitRegionRemoved
+        expr: ferrokit_region_removed{job=~".*ferrokit.*"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The region of {{ $labels.instance }} was removed, and its writes reach no other."
+      - alert: FerrokitRegionDown
+        expr: ferrokit_region_peer_down{job=~".*ferrokit.*"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has no link to the region {{ $labels.peer }}."
+      - alert: FerrokitRegionBehind
+        expr: ferrokit_region_peer_lag_seconds{job=~".*ferrokit.*"} > 60 unless ferrokit_region_peer_down == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The region {{ $labels.peer }} lacks writes of {{ $labels.instance }} that are older than a minute."
+      - alert: FerrokitRegionCopyLong
+        expr: ferrokit_region_copying{job=~".*ferrokit.*"} == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has been copying another region for an hour."
+      - alert: FerrokitRegionClockSkew
+        expr: abs(ferrokit_region_peer_clock_skew_seconds{job=~".*ferrokit.*"}) > 5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The clocks of {{ $labels.instance }} and of the region {{ $labels.peer }} differ by more than 5 s."
       - alert: FerrokitTenantNearMaxbytes
         expr: |-
           ferrokit_tenant_bytes{job=~".*ferrokit.*"} / (ferrokit_tenant_maxbytes{job=~".*ferrokit.*"} > 0) > 0.9

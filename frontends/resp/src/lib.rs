@@ -15,6 +15,7 @@
 //! | `network` | listening sockets, transports, reads and writes of many sockets together |
 //! | `replication` | whom the server follows, and who follows it |
 //! | `cluster` | which slots the server serves, and where the others are |
+//! | `regions` | the region that the server belongs to, and the addresses of its servers |
 //! | `pipelines` | the definitions of pipelines, their positions and their functions |
 //! | `tenants` | the catalog of tenants, with their quotas and counters |
 //! | `commands` | the registry, admission, invocation, and the handlers |
@@ -39,6 +40,7 @@ mod links;
 mod network;
 mod persistence;
 mod pipelines;
+mod regions;
 mod replication;
 mod scripts;
 pub mod server;

@@ -95,6 +95,7 @@ impl Announcer {
             zone: settings.cluster_zone.to_text(),
             timeout_millis: settings.cluster_node_timeout.get_unsigned(),
             never_succeeds: settings.cluster_replica_no_failover.get(),
+            region_address: settings.region_announce.to_text(),
         }
     }
 

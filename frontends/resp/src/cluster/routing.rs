@@ -134,6 +134,11 @@ impl Routing {
         self.first_unawaited().is_some()
     }
 
+    /// Whether a failover may have lost a write that has run here since the last WAIT.
+    pub(crate) fn has_lost_tenure(&self) -> bool {
+        self.first_unawaited().is_some_and(|tenure| tenure != self.tenure)
+    }
+
     pub(crate) fn forget_unawaited(&mut self) {
         self.unawaited = None;
     }

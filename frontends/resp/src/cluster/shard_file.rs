@@ -14,6 +14,7 @@ const OPERATION: &str = "backup";
 const HOLDINGS: &str = "ferrokit-holdings";
 const RECORDS: &str = "ferrokit-records";
 const FEEDS: &str = "ferrokit-feeds";
+const REGION: &str = "ferrokit-region";
 const TENANTS: &str = "ferrokit-tenants";
 const TENANT: &str = "ferrokit-tenant";
 const DEFINITION: &str = "ferrokit-definition";
@@ -25,6 +26,8 @@ pub(crate) struct ShardFields {
     pub(crate) records: Records,
     /// See [`Store::export_feeds`].
     pub(crate) feeds: Vec<u8>,
+    /// See [`Store::export_region`].
+    pub(crate) region: Option<Vec<u8>>,
 }
 
 impl ShardFields {
@@ -34,7 +37,8 @@ impl ShardFields {
         let mut db = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally);
         let records = db.records().await.map_err(|refusal| refusal.into_error(OPERATION))?;
         let feeds = store.export_feeds().await.map_err(|refusal| refusal.into_error(OPERATION))?;
-        Ok(Self { holdings, records, feeds })
+        let region = store.export_region().await.map_err(|it| it.into_error(OPERATION))?;
+        Ok(Self { holdings, records, feeds, region })
     }
 
     pub(crate) fn to_aux_fields(&self) -> Vec<(String, String)> {
@@ -43,6 +47,7 @@ impl ShardFields {
         if !self.feeds.is_empty() {
             fields.push((FEEDS.to_owned(), to_digits(&self.feeds)));
         }
+        fields.extend(self.region.iter().map(|it| (REGION.to_owned(), to_digits(it))));
         fields
     }
 
@@ -51,7 +56,8 @@ impl ShardFields {
         let records = records::decode(&from_digits(loaded.aux(RECORDS).unwrap_or_default())?);
         let records = records.map_err(|refusal| refusal.into_error(OPERATION))?;
         let feeds = from_digits(loaded.aux(FEEDS).unwrap_or_default())?;
-        Ok(Self { holdings: holdings.transpose()?, records, feeds })
+        let region = loaded.aux(REGION).map(from_digits).transpose()?;
+        Ok(Self { holdings: holdings.transpose()?, records, feeds, region })
     }
 }
 

@@ -12,10 +12,12 @@ use std::time::Duration;
 use ferrokit_protocol::{OwnedCommand, Reply};
 use ferrokit_redis::Waiter;
 
+use super::services::Services;
 use super::suspension::Suspension;
 use crate::clients::client::{Client, ClientFlags};
 use crate::cluster::forwarding::errand::Errand;
-use crate::replication::replicas::{Quorum, Replicas};
+use crate::regions::RegionQuorum;
+use crate::replication::replicas::Quorum;
 
 /// The reply of a command whose wait has ended without a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,14 +28,25 @@ pub(crate) enum DeferredReply {
     Replicas(Quorum),
     /// WAITAOF: the number of logs that have the writes, of this server and of replicas.
     Logs { local: i64, replicas: Quorum },
+    /// REGION WAIT: the number of other regions that have the writes.
+    Regions(RegionQuorum),
 }
 
 impl DeferredReply {
     /// The replicas whose acknowledgements end the wait.
     pub(crate) fn quorum(self) -> Option<Quorum> {
         match self {
-            Self::Nothing => None,
+            Self::Nothing | Self::Regions(_) => None,
             Self::Replicas(quorum) | Self::Logs { replicas: quorum, .. } => Some(quorum),
+        }
+    }
+
+    /// Completes when enough replicas or regions have acknowledged the writes.
+    pub(crate) async fn acknowledged(self, services: &Services) {
+        match (self, self.quorum()) {
+            (_, Some(quorum)) => services.replication.replicas.reached(quorum).await,
+            (Self::Regions(quorum), _) => services.regions.reached(quorum).await,
+            _ => std::future::pending().await,
         }
     }
 
@@ -44,12 +57,15 @@ impl DeferredReply {
             Self::Nothing => self,
             Self::Replicas(quorum) => Self::Replicas(beyond(quorum)),
             Self::Logs { replicas, .. } => Self::Logs { local: 0, replicas: beyond(replicas) },
+            Self::Regions(quorum) => Self::Regions(RegionQuorum { run: None, ..quorum }),
         }
     }
 
-    pub(crate) fn write(self, replicas: &Replicas, reply: &mut Reply) {
+    pub(crate) fn write(self, services: &Services, reply: &mut Reply) {
+        let replicas = &services.replication.replicas;
         match self {
             Self::Nothing => reply.null_array(),
+            Self::Regions(quorum) => reply.count(services.regions.count_having(quorum)),
             Self::Replicas(quorum) => reply.count(replicas.count_having(quorum)),
             Self::Logs { local, replicas: quorum } => {
                 reply.array(2);
@@ -126,7 +142,7 @@ impl<'c> Waiting<'c> {
     pub(crate) fn answer(
         &self,
         blocked: &Blocked,
-        replicas: &Replicas,
+        services: &Services,
         reply: &mut Reply,
     ) -> Option<&'static str> {
         let error = self.end();
@@ -135,7 +151,7 @@ impl<'c> Waiting<'c> {
         }
         match error {
             Some(error) => reply.error(error),
-            None => blocked.reply.write(replicas, reply),
+            None => blocked.reply.write(services, reply),
         }
         error
     }

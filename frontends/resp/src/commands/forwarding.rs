@@ -109,6 +109,25 @@ pub(super) fn forward_wait(cx: &mut Context<'_>) -> Result<bool, Refusal> {
     Ok(true)
 }
 
+/// Lets REGION WAIT ask the servers that have taken this client's writes, and this one if it leads.
+/// Returns false if no write was forwarded.
+pub(super) fn forward_region_wait(cx: &mut Context<'_>, regions: i64) -> bool {
+    let routing = &mut cx.session.routing;
+    let servers = routing.forwarder.as_ref().map(|it| it.unconfirmed.servers.clone());
+    let Some(mut servers) = servers.filter(|it| !it.is_empty()) else { return false };
+    if cx.origin.is_in_transaction() || routing.has_lost_tenure() && !routing.begin_wait() {
+        cx.reply.integer(0);
+        return true;
+    }
+    let leads_slots = cx.services.cluster.as_ref().is_some_and(|it| it.leads_slots());
+    servers.extend(routing.pass.as_ref().filter(|_| leads_slots).map(|pass| pass.node));
+    let parts =
+        servers.into_iter().map(|node| Part::new(Target::Server(node)).with(cx.args.from(0)));
+    let errand = Errand::new(parts.collect(), Merge::RegionWait(regions), false);
+    send(cx, Errand { may_block: true, ..errand });
+    true
+}
+
 /// Has the connection send the current request to every shard.
 pub(super) fn scatter(cx: &mut Context<'_>, gather: Gather, further: &[Vec<u8>]) {
     let mut words: Vec<&[u8]> = cx.args.from(0).collect();

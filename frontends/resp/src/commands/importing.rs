@@ -73,6 +73,10 @@ impl Import<'_> {
             self.host.wait(self.store.set_libraries(&sources, &mut tally)).map_err(error_of)?;
         }
         let fields = ShardFields::of_file(&loaded)?;
+        // The keys of tenants are local.
+        if let Some(record) = fields.region.as_deref().filter(|_| !self.store.is_part()) {
+            self.host.wait(self.store.set_restored_region(Some(record))).map_err(error_of)?;
+        }
         self.host.wait(store_definitions(self.store, &loaded, fields)).map_err(error_of)?;
         Ok(loaded)
     }

@@ -35,6 +35,7 @@ fn apply(services: &Services, subsystem: Subsystem) -> Result<(), Problem> {
             assign(settings, "dir", &absolute_directory(&settings.dir.to_text())?)?;
         }
         Subsystem::Cluster => services.announce(),
+        Subsystem::Region => services.regions.tune(settings),
         Subsystem::Modules => services.configure_modules(),
         Subsystem::Prefixes => {
             services.prefixes.load(settings, services.listening.workers())?;

@@ -23,6 +23,7 @@ use crate::network::listening::Listening;
 use crate::persistence::Persistence;
 use crate::persistence::opening::Opening;
 use crate::pipelines::Pipelines;
+use crate::regions::{self, Regions};
 use crate::replication::Replication;
 use crate::replication::role::Order;
 use crate::scripts::{self, Libraries, Scripts};
@@ -49,6 +50,7 @@ pub(crate) struct Services {
     pub(crate) replication: Arc<Replication>,
     /// Present in cluster mode.
     pub(crate) cluster: Option<Arc<Clustering>>,
+    pub(crate) regions: Regions,
     pub(crate) pipelines: Arc<Pipelines>,
     pub(crate) idle_links: crate::network::outbound::IdleLinks,
     pub(crate) prefixes: Arc<Prefixes>,
@@ -76,6 +78,7 @@ impl Services {
         listening: Listening,
         modules: Vec<Module>,
     ) -> Result<Self> {
+        regions::options::check_parameters(&config.settings)?;
         let workers = listening.workers();
         let registry = builtin::registry(modules).map_err(|why| Error::invalid("modules", why))?;
         registry.configure_modules(&config.settings);
@@ -105,6 +108,7 @@ impl Services {
             scripts: Scripts::new(workers + 1),
             listening: Arc::new(listening),
             cluster: None,
+            regions: Regions::default(),
             pipelines: Arc::new(Pipelines::new(&config.settings)?),
             idle_links: Default::default(),
             prefixes,
@@ -149,18 +153,20 @@ impl Services {
         self.persistence.prepare_shutdown(flags).await
     }
 
-    /// Opens the engine, lets `fill` write to it, and serves it from then on.
+    /// Opens the engine, lets `fill` write to it, and serves it from then on. `finish` runs last, once
+    /// the store has its role.
     pub(crate) fn open(
         &self,
         opening: Opening,
         fill: impl FnOnce(&Store) -> Result<()>,
+        finish: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
         self.persistence.open(opening, fill, |store| {
             self.host.wait(self.replication.recover(store, &*self.host.fs))?;
             self.host.wait(scripts::reload(&self.scripts, store, &self.host))?;
             self.host.wait(self.tenants.load(store))?;
             self.clients.key_events.observe(&self.settings, store);
-            Ok(())
+            finish()
         })
     }
 

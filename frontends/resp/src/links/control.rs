@@ -6,13 +6,14 @@ use std::time::Duration;
 use ferrokit_engine::EngineUrl;
 use ferrokit_redis::replica::Applier;
 
-use super::fault::Result;
+use super::fault::{Fault, Result};
 use super::handshake::{self, Answer};
 use super::link::Link;
 use super::seeding::LogHold;
-use super::{from_ferrokit, from_redis, incumbent, promotion, starting};
+use super::{from_ferrokit, from_redis, incumbent, promotion, regions, starting};
 use crate::commands::Services;
 use crate::configuration::settings::primary::Primary;
+use crate::regions::options::name_of;
 use crate::replication::command_streams::Extent;
 use crate::replication::replicas::Replica;
 use crate::replication::role::{Failover, Order, Phase};
@@ -50,10 +51,11 @@ fn stand_by(services: &Services, order: &Order) {
     services.replication.role.wait_for_next(order, Duration::MAX);
 }
 
-fn lead(services: &Services, order: &Order) {
+fn lead(services: &Arc<Services>, order: &Order) {
     let role = &services.replication.role;
     match services.host.wait(promotion::promote(services)) {
         Ok(()) => {
+            let mut is_open = regions::keep_open(services, order.renewal);
             role.note_fulfilled(order);
             while !role.is_outdated(order) && !role.is_stopping() {
                 if let Err(error) = services.host.wait(services.replication.tick(services.store()))
@@ -61,6 +63,7 @@ fn lead(services: &Services, order: &Order) {
                     tracing::debug!(%error, "the lineage gets its tick later");
                 }
                 role.wait_for_next(order, TICK_TIME);
+                is_open = is_open || regions::keep_open(services, None);
             }
         }
         Err(error) => {
@@ -74,6 +77,7 @@ fn lead(services: &Services, order: &Order) {
 
 /// The first half of a failover: waits until a replica has every change, and then follows it.
 fn hand_over(services: &Services, order: &Order, failover: &Failover) {
+    let is_region = services.regions.is_leading();
     let replication = &services.replication;
     services.host.wait(promotion::stop_writes(services));
     let offset = replication.stream.offset(services.store());
@@ -92,7 +96,7 @@ fn hand_over(services: &Services, order: &Order, failover: &Failover) {
         let has_ferrokit = replicas.iter().any(|replica| replica.is_ferrokit());
         let mut candidates = replicas.iter().filter(|replica| match &failover.target {
             Some(target) => *target == replica.address(),
-            None => replica.is_ferrokit() || !has_ferrokit,
+            None => replica.is_ferrokit() || !has_ferrokit && !is_region,
         });
         let complete = candidates.find(|replica| has_all(replica));
         let mut target = complete.map(|replica| replica.address());
@@ -197,6 +201,13 @@ fn attempt(
     let mut link = Link::connect(services, order, primary)?;
     match handshake::shake(&mut link, &own)? {
         Answer::Ferrokit { round_trip } => from_ferrokit::follow(link, &own, round_trip, hold),
-        Answer::Redis(start) => from_redis::follow(link, &own, start),
+        Answer::Redis(start) => {
+            match services.host.wait(name_of(&services.settings, services.store())) {
+                Some(name) => Err(Fault::lasting(format!(
+                    "a server of the region '{name}' cannot follow Redis or Valkey"
+                ))),
+                None => from_redis::follow(link, &own, start),
+            }
+        }
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::fault::{Fault, Result};
 use super::incumbent;
 use super::link::Link;
+use crate::configuration::settings::regions::parse_address;
 use crate::replication::message::{CAPABILITY, GREETING, TENANTS_CAPABILITY};
 use crate::replication::records::{Id, Progress, RedisPosition};
 use crate::replication::succession::{Incumbent, RedisSource, Source};
@@ -33,6 +34,7 @@ pub(super) struct RedisStart {
 pub(super) fn shake(link: &mut Link<'_>, own: &Incumbent) -> Result<Answer> {
     log_in(link)?;
     let round_trip = introduce(link)?;
+    exchange_region_addresses(link)?;
     let has_followed_ferrokit = matches!(own.progress, Some(Progress::Ferrokit { .. }));
     let may_be_redis =
         !has_followed_ferrokit && link.order.seat.is_none() && link.order.failover.is_none();
@@ -132,6 +134,22 @@ fn introduce(link: &mut Link<'_>) -> Result<Duration> {
         round_trip = round_trip.min(services.monotonic().saturating_sub(began));
     }
     Ok(round_trip)
+}
+
+/// A cluster has these addresses in its map.
+fn exchange_region_addresses(link: &mut Link<'_>) -> Result<()> {
+    let services = link.services;
+    let settings = &services.settings;
+    let is_of_region = !settings.region.is_empty() || !settings.region_announce.is_empty();
+    if !is_of_region || services.cluster.is_some() {
+        return Ok(());
+    }
+    services.regions.note_own_end(&link.client.local);
+    let answer =
+        ask(link, &["REPLCONF", "region-address", &services.regions.own_address(settings)])?;
+    let theirs = answer.as_bytes().strip_prefix(b"+").and_then(parse_address);
+    services.replication.role.change_link(link.order, |status| status.region_address = theirs);
+    Ok(())
 }
 
 /// `None` for a ferrokit server, which sends its credentials later, and if INFO is refused.

@@ -17,6 +17,7 @@
 //! | `sender`, `outlet`, `sweep`, `watch` | serves a replica; its changes; any other full sync; its limits |
 //! | `to_redis`, `burst` | serves Redis or Valkey as a replica; when either kind of sender gathers changes |
 //! | [`cluster`] | the threads of cluster mode |
+//! | [`regions`] | the thread of a primary's region, and its links |
 //! | `rdb_sender`, [`append_only`] | answers `redis-cli --rdb`; replays the append-only files of Redis |
 //! | [`redis_files`], [`first_load`] | the files that Redis has left in `dir`; loads them into a new store |
 
@@ -40,6 +41,7 @@ mod outlet;
 mod promotion;
 mod rdb_sender;
 pub(crate) mod redis_files;
+pub(crate) mod regions;
 mod runner;
 mod seeding;
 mod sender;

@@ -3,6 +3,7 @@
 use ferrokit_engine::{Durability, Result};
 use ferrokit_redis::rdb;
 
+use super::regions;
 use crate::clients::client::ClientFlags;
 use crate::clients::wait_state::Unblocking;
 use crate::commands::Services;
@@ -17,6 +18,7 @@ pub(super) async fn stop_writes(services: &Services) {
     if services.store().is_replica() {
         return;
     }
+    regions::close(services);
     let _no_import = services.awake_tenants.importing.lock().await;
     let _transition = services.awake_tenants.transition.lock().await;
     // The tenants come first, because the server's store stops the clock of the engine.

@@ -120,6 +120,11 @@ impl Persistence {
         &self.current().store
     }
 
+    /// The same, for a thread that keeps it.
+    pub(crate) fn shared_store(&self) -> Arc<Store> {
+        Arc::clone(&self.current().store)
+    }
+
     /// Checkpoints and other saves of the engine.
     #[inline]
     pub(crate) fn saves(&self) -> &Arc<Saves> {

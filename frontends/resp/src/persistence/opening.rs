@@ -40,7 +40,7 @@ pub(crate) struct Opening {
 
 /// What exists only once the engine is open.
 pub(super) struct OpenEngine {
-    pub(super) store: Store,
+    pub(super) store: Arc<Store>,
     pub(super) saves: Arc<Saves>,
     /// Bytes that the process had allocated when the engine was open.
     pub(super) startup_bytes: u64,
@@ -51,21 +51,19 @@ impl OpenEngine {
     pub(super) fn placeholder(host: &Host, settings: &Settings) -> Result<Self> {
         let engine = ferrokit_engines::open(host, PLACEHOLDER_URL)?;
         let saves = Arc::new(Saves::new(Arc::clone(&engine), None, host));
-        Ok(Self::new(engine, saves, host, settings))
+        Ok(Self::new(new_store(engine, host, settings), saves))
     }
 
-    pub(super) fn new(
-        engine: Arc<dyn KvEngine>,
-        saves: Arc<Saves>,
-        host: &Host,
-        settings: &Settings,
-    ) -> Self {
-        let databases = u32::try_from(settings.databases.get()).unwrap_or(1);
-        let store = Store::new(engine, &host.env).limited_to(databases).with_paged_strings();
-        // The limit is set with `maxmemory`.
-        let store = store.with_resident_pages(0);
-        Self { store, saves, startup_bytes: allocated_bytes() }
+    pub(super) fn new(store: Store, saves: Arc<Saves>) -> Self {
+        Self { store: Arc::new(store), saves, startup_bytes: allocated_bytes() }
     }
+}
+
+pub(super) fn new_store(engine: Arc<dyn KvEngine>, host: &Host, settings: &Settings) -> Store {
+    let databases = u32::try_from(settings.databases.get()).unwrap_or(1);
+    let store = Store::new(engine, &host.env).limited_to(databases).with_paged_strings();
+    // The limit is set with `maxmemory`.
+    store.with_resident_pages(0)
 }
 
 impl Persistence {
@@ -143,19 +141,19 @@ impl Persistence {
     ) -> Result<()> {
         self.settings.appendfsync.get().durability_on(engine.capabilities())?;
         let saves = Arc::new(self.saves_of(engine));
-        let mut opened = OpenEngine::new(Arc::clone(engine), saves, &self.host, &self.settings);
+        let mut store = new_store(Arc::clone(engine), &self.host, &self.settings);
         let view = read_only_view(Arc::clone(engine), Arc::clone(&self.host.env.clock));
-        opened.store = opened.store.replicable(clock, view);
-        self.host.wait(opened.store.finish_interrupted_commit())?;
+        store = store.replicable(clock, view);
+        self.host.wait(store.finish_interrupted_commit())?;
         if self.host.fs.is_of_this_machine()
             && !ferrokit_engines::is_read_only(&**engine)
             && let Some(site) =
                 Site::of(&**engine, &EngineUrl::parse(&self.settings.engine.to_text())?)
         {
-            opened.store.attach(site);
+            store.attach(site);
         }
-        self.host.wait(run_setups(&mut opened.store, setups))?;
-        let is_first = self.opened.set(opened).is_ok();
+        self.host.wait(run_setups(&mut store, setups))?;
+        let is_first = self.opened.set(OpenEngine::new(store, saves)).is_ok();
         debug_assert!(is_first, "a server opens one engine");
         self.apply_string_limit();
         self.apply_encoding_limits();

@@ -9,7 +9,7 @@ use ferrokit_module::{Site, StoreSetup};
 
 use super::Persistence;
 use super::data_limit::DataLimit;
-use super::opening::OpenEngine;
+use super::opening::{OpenEngine, new_store};
 use super::setups::run_setups;
 use crate::configuration::settings::Settings;
 use crate::statistics::Statistics;
@@ -27,23 +27,23 @@ impl Persistence {
             Arc::new(PartitionView::new(Arc::clone(self.engine()), partition)?);
         let clock = &self.host.env.clock;
         let view = read_only_view(Arc::clone(&engine), Arc::clone(clock));
-        let mut opened = OpenEngine::new(engine, Arc::clone(self.saves()), &self.host, &settings);
+        let mut store = new_store(engine, &self.host, &settings);
         // Only the server's own store stops the clock of the engine.
         let unused_clock = Arc::new(StoppableClock::stopped(Arc::clone(clock)));
-        opened.store = opened.store.replicable(unused_clock, view).moving_with(self.store());
-        opened.store = opened.store.part_of(self.store());
+        store = store.replicable(unused_clock, view).moving_with(self.store());
+        store = store.part_of(self.store());
         if !self.store().is_replica() {
-            opened.store.finish_interrupted_commit().await?;
+            store.finish_interrupted_commit().await?;
         }
         if let Some(site) = Site::of_partition(self.store(), partition) {
-            opened.store.attach(site);
+            store.attach(site);
         }
-        run_setups(&mut opened.store, setups).await?;
+        run_setups(&mut store, setups).await?;
         Ok(Self {
             host: self.host.clone(),
             settings,
             statistics,
-            opened: opened.into(),
+            opened: OpenEngine::new(store, Arc::clone(self.saves())).into(),
             placeholder: Arc::clone(&self.placeholder),
             is_loading: AtomicBool::new(false),
             loading_since: self.loading_since,

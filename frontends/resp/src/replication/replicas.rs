@@ -38,6 +38,10 @@ pub(crate) struct Introduction {
     /// It wants only these slots in the file, and to be told which of them it gets.
     pub(crate) wanted_slots: Option<ferrokit_slots::SlotSet>,
     pub(crate) seat: Option<Seat>,
+    /// Where other regions reach it.
+    pub(crate) region_address: Option<Primary>,
+    /// It is no replica, but the link of another region.
+    pub(crate) is_of_region: bool,
 }
 
 /// The place of a server in its cluster. A replica names its own, so that it follows no other
@@ -68,6 +72,8 @@ pub(crate) struct Replica {
     /// Where clients reach it.
     pub(crate) host: String,
     pub(crate) port: u16,
+    /// Where other regions reach it, if it has said so.
+    pub(crate) region_address: Option<Primary>,
     seat: Option<Seat>,
     /// Present if it runs Redis or Valkey. Its offsets are then those of that command stream.
     pub(crate) edition: Option<Edition>,
@@ -182,6 +188,7 @@ impl Replicas {
         let replica = Arc::new(Replica {
             host: introduction.host.clone().unwrap_or_else(|| client.peer.host()),
             port: introduction.port,
+            region_address: introduction.region_address.clone(),
             seat: introduction.seat.clone(),
             takes_tenants: introduction.takes_tenants,
             edition,
@@ -288,6 +295,21 @@ impl Replicas {
         let is_reached = || match node {
             Some(node) => self.does_node_have(node, quorum),
             None => self.do_required_have(quorum),
+        };
+        self.urge_until(quorum, is_reached).await;
+    }
+
+    /// Completes when the required replicas have the writes before an offset, and all that could
+    /// take over and were heard lately. Only an acknowledgement makes it look again.
+    pub(crate) async fn reached_by_online(&self, offset: u64, silence_max: Duration) {
+        let quorum =
+            Quorum { replicas: 0, offset, command_ends: Ends::default(), is_synced: false };
+        let is_online = |it: &Replica| {
+            it.is_ferrokit() && it.ack().is_some() && self.silence_of(it) <= silence_max
+        };
+        let is_reached = || {
+            self.do_required_have(quorum)
+                && self.list.load().iter().all(|it| it.has(quorum) || !is_online(it))
         };
         self.urge_until(quorum, is_reached).await;
     }

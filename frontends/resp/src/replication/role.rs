@@ -20,6 +20,8 @@ use crate::configuration::settings::Settings;
 use crate::configuration::settings::primary::{Primary, ReplicaOf};
 use crate::system::lock;
 
+const STOP_POLL_TIME: Duration = Duration::from_millis(50);
+
 /// What the server is to be.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Order {
@@ -41,6 +43,17 @@ pub(crate) struct Order {
     pub(crate) is_standing_by: bool,
     /// Present for a replica in a cluster.
     pub(crate) seat: Option<Seat>,
+    /// Present if a primary is to close its region, and open it anew.
+    pub(crate) renewal: Option<Renewal>,
+}
+
+/// Why the record of a region does not fit the keys any more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Renewal {
+    /// The keys of a backup have arrived.
+    Restore,
+    /// The server has left its cluster, and its keys are to go.
+    Reset,
 }
 
 impl Order {
@@ -105,6 +118,8 @@ pub(crate) struct LinkStatus {
     pub(crate) error: Option<String>,
     /// Why the last primary that has answered is no successor.
     pub(crate) objection: Option<Objection>,
+    /// Where other regions reach the primary, if it has said so.
+    pub(crate) region_address: Option<Primary>,
 }
 
 #[derive(Default)]
@@ -279,6 +294,13 @@ impl Role {
 
     pub(crate) fn is_stopping(&self) -> bool {
         lock(&self.state).is_stopping
+    }
+
+    /// Completes soon after the server has begun to stop.
+    pub(crate) async fn stopped(&self) {
+        while !self.is_stopping() {
+            tokio::time::sleep(STOP_POLL_TIME).await;
+        }
     }
 
     /// Blocks until `order` is outdated, or for at most `limit`.

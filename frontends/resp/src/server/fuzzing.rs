@@ -43,7 +43,7 @@ impl Commands {
         config.settings.set("engine", opening::PLACEHOLDER_URL)?;
         config.settings.set("proto-max-bulk-len", STRING_BYTES_MAX)?;
         let services = Arc::new(Services::new(&host, &config, Listening::nowhere(1), Vec::new())?);
-        services.open(opening::Opening::default(), |_| Ok(()))?;
+        services.open(opening::Opening::default(), |_| Ok(()), || Ok(()))?;
         let ends = Endpoints::nowhere();
         let client = Client::new(1, ends, 0, Arc::clone(&services.settings), REPLY_BYTES_MAX);
         let session = Session::new(&services, Arc::new(client), 0);

@@ -326,6 +326,7 @@ impl Server {
         if replicating.is_some_and(|thread| thread.join().is_err()) {
             tracing::error!("the thread of replication panicked");
         }
+        links::regions::end(&self.services);
         if let Some(metrics) = self.metrics.take() {
             metrics.stop();
         }
@@ -370,8 +371,12 @@ fn begin_opening(
     let services = Arc::clone(services);
     let body = Box::new(move || {
         let hold = links::seed(&services);
+        let fill = |store: &Store| {
+            links::first_load::run(&services, store)?;
+            links::regions::prepare(&services, store)
+        };
         let started = services
-            .open(opening, |store| links::first_load::run(&services, store))
+            .open(opening, fill, || links::regions::start(&services))
             .inspect(|()| services.shard_feeds())
             .and_then(|()| services.start_jobs(jobs));
         // They run until this thread ends, which the closing of the engine waits for.

@@ -73,7 +73,7 @@ impl Rig {
         host.env.clock = Arc::<TickingClock>::clone(&clock);
         let services =
             Arc::new(Services::new(&host, &config, Listening::nowhere(2), Vec::new()).unwrap());
-        services.open(Opening::default(), |_| Ok(())).unwrap();
+        services.open(Opening::default(), |_| Ok(()), || Ok(())).unwrap();
         machine.clock().advance(Duration::from_secs(1));
         let (placement, arrivals) = Placement::new(2);
         let placement = Arc::new(placement);

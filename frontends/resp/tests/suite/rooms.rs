@@ -14,6 +14,7 @@ const ROOMS: &[&str] = &[
     "network",
     "replication",
     "cluster",
+    "regions",
     "pipelines",
     "tenants",
     "commands",

@@ -55,6 +55,8 @@ pub(crate) enum Merge {
     Sum,
     /// The least answer to a WAIT for so many replicas.
     Wait(i64),
+    /// The least answer to a REGION WAIT for so many regions.
+    RegionWait(i64),
     /// Each is an array with a string or null for each key.
     ByKey,
     /// The one part begins to watch keys.
@@ -113,9 +115,13 @@ impl Errand {
         matches!(self.merge, Merge::Wait(_))
     }
 
-    /// Whether it is a WAIT that has got the replicas that it asks for.
+    pub(super) fn is_region_wait(&self) -> bool {
+        matches!(self.merge, Merge::RegionWait(_))
+    }
+
+    /// Whether it is a wait that has got the replicas or the regions that it asks for.
     pub(super) fn confirms_writes(&self, replies: &[Vec<u8>]) -> bool {
-        let Merge::Wait(wanted) = self.merge else { return false };
+        let (Merge::Wait(wanted) | Merge::RegionWait(wanted)) = self.merge else { return false };
         replies.iter().all(|reply| take_header(&mut reply.as_slice()) >= Some(wanted.max(1)))
     }
 
@@ -129,7 +135,7 @@ impl Errand {
                 replies.iter().take(1).for_each(|it| reply.raw(it))
             }
             Merge::Sum => reply.integer(numbers.fold(0, i64::saturating_add)),
-            Merge::Wait(_) => reply.integer(numbers.min().unwrap_or(0)),
+            Merge::Wait(_) | Merge::RegionWait(_) => reply.integer(numbers.min().unwrap_or(0)),
             Merge::ByKey => {
                 let mut values = vec![None; self.parts.iter().map(|part| part.places.len()).sum()];
                 for (part, mut rest) in self.parts.iter().zip(replies.iter().map(Vec::as_slice)) {

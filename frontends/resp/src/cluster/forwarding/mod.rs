@@ -12,12 +12,14 @@
 //! | [`upstream`] | a server outside it, and its pool of links |
 //! | `hops` | how a loop of routes is found |
 //! | [`scatter`] | a request for every shard |
+//! | `unconfirmed` | the writes that REGION WAIT must cover |
 
 pub(crate) mod errand;
 mod hops;
 mod link;
 mod peer;
 pub(crate) mod scatter;
+mod unconfirmed;
 pub(crate) mod upstream;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +34,7 @@ use tokio::time::{Instant, sleep};
 use self::errand::{Errand, Merge, Part, Target};
 use self::hops::Hops;
 use self::peer::{Login, Peer};
+use self::unconfirmed::Unconfirmed;
 use super::routing::{DOWN, TRY_AGAIN, UNASSIGNED};
 use crate::configuration::settings::Settings;
 
@@ -72,6 +75,7 @@ pub(crate) struct Forwarder {
     /// Present after a write since the last WAIT. False if a link to one of these servers has
     /// ended, so that a WAIT there would not know of the writes.
     is_traceable: Option<bool>,
+    pub(crate) unconfirmed: Unconfirmed,
     /// How often the client's requests were forwarded before they came here.
     hops: Hops,
     upstream_watch: Option<upstream::Watch>,
@@ -135,6 +139,7 @@ impl Forwarder {
 
     fn drop_link(&mut self, node: NodeId) {
         self.links.remove(&node);
+        self.unconfirmed.note_lost_link(node);
         if self.written.remove(&node) {
             self.is_traceable = Some(false);
         }
@@ -159,12 +164,18 @@ impl Forwarder {
         }
         match outcome? {
             Some(replies) => {
-                if errand.confirms_writes(&replies) {
+                if errand.is_region_wait() {
+                    self.unconfirmed.is_answered = errand.confirms_writes(&replies);
+                } else if errand.confirms_writes(&replies) {
                     self.written.clear();
                 }
                 errand.merge(&replies, reply);
             }
             None if errand.is_wait() => reply.integer(0),
+            None if errand.is_region_wait() => {
+                self.unconfirmed.is_answered = true;
+                reply.integer(0);
+            }
             None => reply.null_array(),
         }
         Ok(())
@@ -186,7 +197,9 @@ impl Forwarder {
             for (node, indexes) in group(origin.gate, errand, &replies)? {
                 let parts: Vec<&Part> = indexes.iter().map(|index| &errand.parts[*index]).collect();
                 let connected = self.connect(origin, node).await?;
-                if errand.is_wait() && self.is_traceable == Some(false) {
+                if errand.is_wait() && self.is_traceable == Some(false)
+                    || errand.is_region_wait() && self.unconfirmed.is_in_doubt
+                {
                     return Ok(None);
                 }
                 if let Err(refusal) = connected {
@@ -201,7 +214,7 @@ impl Forwarder {
                 let sent_at = Instant::now();
                 let answers = match self.exchange(origin, node, &parts).await {
                     Some(answers) => answers,
-                    None if errand.is_wait() => return Ok(None),
+                    None if errand.is_wait() || errand.is_region_wait() => return Ok(None),
                     None if std::mem::take(&mut may_repeat) => continue,
                     None => return Err(Failure::Lost),
                 };
@@ -235,6 +248,7 @@ impl Forwarder {
                 self.written.clear();
             }
             self.written.insert(node);
+            self.unconfirmed.note_write(node);
             self.is_traceable.get_or_insert(true);
         }
         if let (Merge::Watch, Target::Slot(slot)) = (errand.merge, part.target) {

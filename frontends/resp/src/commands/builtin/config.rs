@@ -164,6 +164,8 @@ fn is_secret(args: Command<'_>, index: usize) -> bool {
         "masteruser",
         "primaryauth",
         "primaryuser",
+        "region-password",
+        "region-user",
         "tls-key-file-pass",
         "tls-client-key-file-pass",
     ];

@@ -38,6 +38,7 @@ mod object;
 mod payloads;
 mod pipelines;
 mod pubsub;
+mod regions;
 mod replication;
 mod saves;
 mod scan;
@@ -98,6 +99,7 @@ const GROUPS: &[(Declare, Option<Scope>)] = &[
     (payloads::declare, Some(Scope::Tenant)),
     (pipelines::declare, Some(Scope::Server)),
     (pubsub::declare, Some(Scope::Tenant)),
+    (regions::declare, Some(Scope::Server)),
     (replication::declare, None),
     (saves::declare, None),
     (scan::declare, Some(Scope::Tenant)),

@@ -104,7 +104,7 @@ fn place_of_watches(session: &Session) -> Place<'_> {
 
 fn check_wait(session: &Session, entry: &CommandEntry) -> Outcome {
     let has_written = session.routing.forwarder.as_ref().is_some_and(|it| it.has_written_upstream);
-    if has_written && matches!(entry.name, "wait" | "waitaof") {
+    if has_written && matches!(entry.name, "wait" | "waitaof" | "region|wait") {
         return Err(Refusal::text(
             "ERR this connection has written to an upstream, which WAIT and WAITAOF do not cover",
         ));

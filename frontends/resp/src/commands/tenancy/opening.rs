@@ -53,6 +53,7 @@ impl Services {
             statistics,
             persistence,
             idle_links: Default::default(),
+            regions: Default::default(),
             tenancy: Some(Tenancy {
                 tenant: Arc::clone(tenant),
                 server: Arc::clone(self),

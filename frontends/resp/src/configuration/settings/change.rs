@@ -43,6 +43,7 @@ pub(crate) enum Subsystem {
     Durability,
     Directory,
     Cluster,
+    Region,
     DataLimit,
     Archive,
     StringLimit,

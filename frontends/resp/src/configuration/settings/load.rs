@@ -228,12 +228,8 @@ impl<'s> Loader<'s> {
         self.given.push(row.name);
         parameter.set(&all).map_err(|problem| {
             let said: Vec<_> = words.iter().map(|word| String::from_utf8_lossy(word)).collect();
-            let said = if matches!(row.name, "requirepass" | "masterauth" | "federation-upstreams")
-            {
-                String::new()
-            } else {
-                said.join(" ")
-            };
+            let secrets = ["requirepass", "masterauth", "region-password", "federation-upstreams"];
+            let said = if secrets.contains(&row.name) { String::new() } else { said.join(" ") };
             refused(format!("{} '{said}': {problem}", origin.of(row.name)))
         })
     }

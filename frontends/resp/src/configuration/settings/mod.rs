@@ -11,7 +11,7 @@
 //! | [`value`] | a value: read from words, shown, loaded without a lock |
 //! | [`list`] | values of several words |
 //! | [`choices`] | values that are one of a few names |
-//! | [`output_limits`], [`shutdown_flags`], [`paths`], [`primary`], [`redis_features`], [`studio`] | values with a syntax of their own |
+//! | [`output_limits`], [`shutdown_flags`], [`paths`], [`primary`], [`redis_features`], [`regions`], [`studio`] | values with a syntax of their own |
 //! | [`prefixes`], [`federation`], [`policies`] | the routes and policies of key prefixes |
 //! | [`user_lines`] | the lines that declare users |
 //! | [`unsupported`] | parameters of Redis that have no meaning here |
@@ -41,6 +41,7 @@ pub(crate) mod primary;
 pub(crate) mod redis_features;
 #[cfg(test)]
 mod reference;
+pub(crate) mod regions;
 pub(crate) mod rewrite;
 mod search;
 pub(crate) mod shutdown_flags;

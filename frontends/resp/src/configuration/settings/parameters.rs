@@ -17,6 +17,7 @@ use super::policies::Policy;
 use super::prefixes::ByPrefix;
 use super::primary::ReplicaOf;
 use super::redis_features::RedisFeatures;
+use super::regions::{self, SharedDatabases, SharedPrefixes};
 use super::shutdown_flags::ShutdownFlags;
 use super::slot_metrics::SlotMetricsValue;
 use super::value::{Choice, Constant, Memory, MemoryOrPercent, Mode, Number, Switch, Text};
@@ -227,6 +228,30 @@ settings! {
     /// Only replicas count that were heard within so many seconds; 0 turns the rule off.
     "min-replicas-max-lag" / "min-slaves-max-lag" Change::AtOnce, min_replicas_max_lag: Number =
         Number::new(10, 0, INT);
+
+    /// The region of this server, among several that all take writes; empty: that of its store, if any; no: make the store a plain one.
+    "region" Change::AtStart, region: Text = Text::checked("", "NAME", regions::check_name);
+    /// The databases whose keys the region shares; empty: all.
+    "region-databases" Change::AtStart, region_databases: List<SharedDatabases> = List::new(Default::default());
+    /// The prefixes of the keys that the region shares; empty: all keys.
+    "region-prefixes" Change::AtStart, region_prefixes: List<SharedPrefixes> = List::new(Default::default());
+    /// The user of new links to other regions, with the command REGION LINK; empty: the default user.
+    "region-user" Change::AtOnce, region_user: Text = Text::new("", "NAME");
+    /// The password with which these links log in; empty: none.
+    "region-password" Change::AtOnce, region_password: Text = Text::new("", "PASSWORD");
+    /// New links to other regions use TLS, and take a server that tls-ca-cert-file vouches for.
+    "region-tls" Change::Applied(Subsystem::Tls), region_tls: Switch = Switch::new(false);
+    /// Compress what is sent to other regions.
+    "region-compression" Change::Applied(Subsystem::Region), region_compression: Switch = Switch::new(true);
+    /// Where other regions reach this server; empty: at its own address and port.
+    "region-announce" Change::Applied(Subsystem::Cluster), region_announce: Text =
+        Text::checked("", "HOST:PORT", regions::check_address);
+    /// The commits that are kept for a region that is behind. Beyond that, the regions merge their states.
+    "region-log-size" Change::Applied(Subsystem::Region), region_log_size: Memory = Memory::new(256 << 20, 0, 1 << 50);
+    /// Milliseconds for which a change keeps its metadata, at least.
+    "region-settle-time" Change::Applied(Subsystem::Region), region_settle_time: Number = Number::new(30_000, 1, INT);
+    /// Milliseconds by which the time of writes follows a region whose clock is ahead, at most.
+    "region-max-clock-skew" Change::Applied(Subsystem::Region), region_max_clock_skew: Number = Number::new(5000, 0, INT);
 
     /// Share the slots of a Redis Cluster with other servers.
     "cluster-enabled" Change::AtStart, cluster_enabled: Switch = Switch::new(false);

@@ -16,7 +16,7 @@ use ferrokit_slots::{Arrival, Backlog, Departure, Precision, SlotSet, Volume};
 use tokio::task::JoinSet;
 
 use super::tenants::{self, ArrivingTenants, DepartingTenants};
-use super::{OPERATION, clustering, room};
+use super::{OPERATION, clustering, regions, room};
 use crate::cluster::slot_keys::{Listing, has_keys, holdings_of, selection};
 use crate::commands::Services;
 use crate::replication::stream::changes_of;
@@ -110,6 +110,9 @@ pub(super) async fn purge(services: &Services, slots: &SlotSet) -> Result<()> {
     let store = services.store();
     let litter = slots & &change(services, |record| record.give_up(slots)).await?.held();
     store.forget_slots(&litter.to_string()).await.map_err(error_of)?;
+    if !litter.is_empty() {
+        store.remove_beside_moved(&selection(&litter)).await.map_err(error_of)?;
+    }
     remove_keys(services, clustering(services).keys.list(store, litter.clone()).await?).await?;
     tenants::purge_all(services, &litter).await.map_err(error_of)?;
     change(services, |record| record.release(slots)).await.map(drop)
@@ -150,6 +153,7 @@ pub(super) async fn depart(
         export,
         slots,
         needs_cut: false,
+        owes_region: true,
         tenants,
         is_within_round: false,
     }))
@@ -171,6 +175,7 @@ pub(super) async fn arrive(services: &Arc<Services>, slots: &SlotSet) -> Result<
         services: Arc::clone(services),
         import,
         tenants: ArrivingTenants::new(services, slots, is_first),
+        may_enter_region: (slots & &clustering(services).gate.view().map.assigned()).is_empty(),
         unsynced_bytes: 0,
         syncing: JoinSet::new(),
     }))
@@ -182,6 +187,8 @@ struct Departing {
     slots: String,
     /// The keys are frozen, and the feeds have yet to get their last changes.
     needs_cut: bool,
+    /// The next chunk has the record of the region.
+    owes_region: bool,
     tenants: DepartingTenants,
     is_within_round: bool,
 }
@@ -209,6 +216,11 @@ impl Departure for Departing {
     async fn next(&mut self) -> Result<(Bytes, Backlog)> {
         // A move that reads only memory would keep this thread from all other tasks.
         next_round().await;
+        if std::mem::take(&mut self.owes_region)
+            && let Some(chunk) = regions::chunk(&self.services)?
+        {
+            return Ok((chunk.into(), Backlog::Round));
+        }
         if std::mem::take(&mut self.needs_cut)
             && let Some(chunk) = self.cut_feeds().await?
         {
@@ -235,6 +247,7 @@ impl Departure for Departing {
     fn freeze(&mut self) {
         self.export.freeze(self.services.store());
         self.needs_cut = true;
+        self.owes_region = true;
     }
 }
 
@@ -242,11 +255,17 @@ struct Arriving {
     services: Arc<Services>,
     import: Import,
     tenants: ArrivingTenants,
+    /// The source has sent the record of its region, or the keys are those of a backup.
+    may_enter_region: bool,
     unsynced_bytes: usize,
     syncing: JoinSet<Result<()>>,
 }
 
 impl Arriving {
+    fn check_region(&self) -> Result<()> {
+        if self.may_enter_region { Ok(()) } else { regions::admit_plain(&self.services) }
+    }
+
     /// Waits for the last sync, and begins the next. So the device sets the pace of the move.
     async fn sync_in_background(&mut self) -> Result<()> {
         if let Some(Ok(synced)) = self.syncing.join_next().await {
@@ -265,6 +284,11 @@ impl Arriving {
 #[async_trait]
 impl Arrival for Arriving {
     async fn store(&mut self, chunk: Bytes) -> Result<()> {
+        if let Some(record) = chunk.strip_prefix(&[regions::CHUNK_MARK]) {
+            self.may_enter_region = true;
+            return regions::admit(&self.services, record).await;
+        }
+        self.check_region()?;
         let Services { persistence, statistics, .. } = &*self.services;
         // `maxmemory` is the limit of the default tenant.
         let is_of_tenants = chunk.first() == Some(&tenants::CHUNK_MARK);
@@ -288,6 +312,7 @@ impl Arrival for Arriving {
     }
 
     async fn sync(&mut self) -> Result<()> {
+        self.check_region()?;
         self.tenants.check().await.map_err(error_of)?;
         self.import.sync(self.services.store()).await.map_err(error_of)
     }

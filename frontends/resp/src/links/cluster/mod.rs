@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `member` | the server, as the agent sees it |
 //! | `holdings` | which slots the store has keys of; their moves and their purge |
+//! | `regions` | the share of the region in a move |
 //! | `room` | whether the keys of a move fit |
 //! | `tenants` | the share of the tenants in moves and purges |
 //! | `terms` | the position of the store in the history of its shard |
 
 mod holdings;
 mod member;
+mod regions;
 mod room;
 mod tenants;
 mod terms;

@@ -40,7 +40,7 @@ impl Tls {
     /// # Errors
     /// What is wrong, in words. The earlier certificates stay in use.
     pub(crate) fn load(&self, settings: &Settings) -> Result<(), String> {
-        if settings.tls_replication.get() {
+        if settings.tls_replication.get() || settings.region_tls.get() {
             client_config(settings)?;
         }
         if settings.tls_port.get() != 0 || settings.studio_tls.get() {
@@ -103,7 +103,8 @@ pub(crate) fn peer_files(settings: &Settings) -> Result<[Vec<u8>; 3], String> {
 
 fn client_config(settings: &Settings) -> Result<ClientConfig, String> {
     if settings.tls_ca_cert_file.is_empty() && settings.tls_ca_cert_dir.is_empty() {
-        return Err("tls-replication needs a tls-ca-cert-file or a tls-ca-cert-dir".to_owned());
+        let parameter = if settings.region_tls.get() { "region-tls" } else { "tls-replication" };
+        return Err(format!("{parameter} needs a tls-ca-cert-file or a tls-ca-cert-dir"));
     }
     let files = if settings.tls_client_cert_file.is_empty() {
         [("tls-cert-file", &settings.tls_cert_file), ("tls-key-file", &settings.tls_key_file)]

@@ -5,6 +5,7 @@ mod federation;
 mod feeds;
 mod from_info;
 mod pipelines;
+mod regions;
 mod tenants;
 
 use std::fmt::Write;
@@ -64,6 +65,9 @@ fn readiness(info: &InfoFields) -> std::result::Result<(), &'static str> {
 /// Why the server cannot do its work now, if so.
 fn trouble(services: &Services) -> Option<String> {
     let Some(stop) = services.write_stops().into_iter().find(|it| !it.cause.is_intended()) else {
+        if let Some(why) = services.regions.failure() {
+            return Some(format!("the region is not open: {why}"));
+        }
         let why = "the log is not synced: writes are not durable";
         return services.persistence.is_sync_failing().then(|| why.to_owned());
     };
@@ -137,6 +141,7 @@ async fn metrics(services: &Arc<Services>) -> String {
         return out;
     }
     federation::write(&mut out, services);
+    regions::write(&mut out, services);
     tenants::write(&mut out, services).await;
     feeds::write(&mut out, services.store()).await;
     head(&mut out, "keys", "gauge", "Keys of a database");

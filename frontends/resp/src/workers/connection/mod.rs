@@ -51,6 +51,7 @@ use crate::network::incoming::{self, Receipt};
 use crate::network::outgoing;
 use crate::network::socket::Socket;
 use crate::network::transport::{Detached, Transport};
+use crate::regions::Arrival;
 use crate::replication::replicas::Introduction;
 use crate::system::lazy_free;
 use crate::tenants::usage::Work;
@@ -299,6 +300,10 @@ impl Connection {
         let client = Arc::clone(&self.state.session.client);
         let socket = Rc::into_inner(self.socket).expect("a settled socket is not in the queue");
         match socket.transport.into_inner().detach() {
+            Ok(transport) if introduction.is_of_region => {
+                let arrival = Arrival { transport, client, connection: self.state };
+                links::regions::accept(&self.worker.services, arrival).await;
+            }
             Ok(transport) => {
                 links::take_over(
                     &self.worker.services,

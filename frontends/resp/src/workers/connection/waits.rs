@@ -68,14 +68,7 @@ impl Connection {
             return Box::pin(self.wait_for_module(suspension, waiting, blocked.is_answered)).await;
         }
         let mut over = pin!(waiting.over(blocked.timeout));
-        let replicas = &services.replication.replicas;
-        let quorum = blocked.reply.quorum();
-        let mut acknowledged = pin!(async {
-            match quorum {
-                Some(quorum) => replicas.reached(quorum).await,
-                None => std::future::pending().await,
-            }
-        });
+        let mut acknowledged = pin!(blocked.reply.acknowledged(&services));
         let tenure = self.state.session.routing.tenure();
         // While its slot is held, the command may miss its turn.
         let mut was_served = true;
@@ -131,7 +124,7 @@ impl Connection {
             was_served &= self.state.session.routing.serial() == serial;
         }
         if let Some(workspace) = &mut self.workspace
-            && let Some(error) = waiting.answer(&blocked, replicas, &mut workspace.reply)
+            && let Some(error) = waiting.answer(&blocked, &services, &mut workspace.reply)
         {
             self.count_failure(error);
         }

@@ -72,7 +72,10 @@ fn every_metric_in_the_files_is_served() {
     until("the link is up", || shows(&replica, "ferrokit_primary_link_up 1"));
     let directory = Directory::new();
     let member = observed(&[("cluster-enabled", "yes"), ("dir", &directory.path())]);
-    let served = names_in(&[&primary, &replica, &member].map(scrape).concat().join("\n"));
+    let [eu, us] = ["eu", "us"].map(|name| observed(&[("region", name)]));
+    eu.client().check(&format!("REGION ADD 127.0.0.1 {}", us.server.port()), "+OK\r\n");
+    until("it is online", || shows(&eu, "ferrokit_region_peer_online{peer=\"us\"} 1"));
+    let served = names_in(&[&primary, &replica, &member, &eu].map(scrape).concat().join("\n"));
     for file in [DASHBOARD, ALERTS, MANUAL] {
         let named = names_in(&read(file));
         assert!(named.len() > 10, "{file} names only {named:?}");

@@ -23,6 +23,8 @@ use crate::commands::Services;
 use crate::commands::context::Context;
 use crate::commands::declaring::Group;
 use crate::commands::tenancy::Scope;
+use crate::regions::options::drop_restored_record;
+use crate::replication::role::Renewal;
 use crate::tenants::definition::Definition;
 
 const CLEARING_POLL_TIME: Duration = Duration::from_millis(10);
@@ -41,6 +43,9 @@ pub(super) fn declare(group: &mut Group<'_>) {
 
 async fn restore(cx: &mut Context<'_>) -> Outcome {
     let agent = clustering(cx)?.agent()?;
+    if cx.services.regions.open.load_full().is_some_and(|it| !it.region.status().peers.is_empty()) {
+        return Err(error("Other regions would not get the keys: restore into new servers"));
+    }
     if cx.args.is(2, "tenants") && cx.args.len() == 3 {
         let tenants = cx.services.tenants.all();
         cx.reply.array(tenants.len());
@@ -87,7 +92,8 @@ async fn take_step(cx: &mut Context<'_>, agent: &Agent) -> Outcome {
     } else if is("drop", 4) {
         return renew_tenant(cx, None).await;
     } else if is("end", 3) {
-        return agent.finish_restore(*begun?).await.map_err(error);
+        agent.finish_restore(*begun?).await.map_err(error)?;
+        return renew_region(cx.services).await;
     } else {
         return Err(Refusal::SYNTAX);
     };
@@ -154,4 +160,12 @@ fn check_version(of_tool: &[u8]) -> Outcome {
         return Err(error(format_args!("This server needs the tool of version {version}")));
     }
     Ok(())
+}
+
+/// The keys have passed no region on their way, and may have brought the record of one.
+async fn renew_region(services: &Services) -> Outcome {
+    match services.regions.is_leading() {
+        true => services.regions.renew(&services.replication.role, Renewal::Restore).await,
+        false => drop_restored_record(services.store()).await,
+    }
 }

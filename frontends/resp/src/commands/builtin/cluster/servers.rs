@@ -20,6 +20,7 @@ use crate::commands::declaring::Group;
 use crate::commands::tenancy::Scope;
 use crate::configuration::settings::cluster::PEER_PORT_OFFSET;
 use crate::configuration::settings::primary::{Primary, parse_host};
+use crate::replication::role::Renewal;
 use crate::replication::role::Role;
 
 /// How long a command waits for this server to act on a decision, or to learn of a new server.
@@ -306,7 +307,10 @@ async fn reset(cx: &mut Context<'_>) -> Outcome {
     })
     .await?;
     // The keys of a replica, or those that were still to be purged.
-    cx.db.flush_all().await?;
+    match cx.services.regions.is_leading() {
+        true => cx.services.regions.renew(&cx.services.replication.role, Renewal::Reset).await?,
+        false => cx.db.flush_all().await?,
+    }
     cx.reply.ok();
     Ok(())
 }
@@ -323,6 +327,9 @@ pub(in crate::commands::builtin) async fn follow_source(
     let Some(shard) = shard.filter(|shard| source.is_some() || shard.source.is_some()) else {
         return not_allowed(".");
     };
+    if source.is_some() && cx.services.regions.is_leading() {
+        return not_allowed(": a region cannot copy another cluster");
+    }
     let wanted = source.clone();
     let source = source.map(|it| Source { host: it.host, port: it.port.into() });
     match &source {

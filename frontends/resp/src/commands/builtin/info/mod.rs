@@ -7,6 +7,7 @@ mod feeds;
 pub(super) mod fields;
 mod pipelines;
 mod process;
+mod regions;
 mod replication;
 mod statistics;
 mod tenant;
@@ -59,6 +60,7 @@ const SECTIONS: &[(&str, Shown)] = &[
     ("latencystats", Shown::WithAll),
     ("pipelines", Shown::ByDefault),
     ("federation", Shown::ByDefault),
+    ("regions", Shown::ByDefault),
     ("cluster", Shown::ByDefault),
     ("keyspace", Shown::ByDefault),
 ];
@@ -99,6 +101,7 @@ async fn info(cx: &mut Context<'_>) -> Outcome {
             "latencystats" => statistics::latencies(cx, &mut out),
             "pipelines" => pipelines::pipelines(cx, &mut out),
             "federation" => federation::federation(cx, &mut out),
+            "regions" => regions::regions(cx.services, &mut out).await,
             "cluster" => {
                 out.section("Cluster");
                 out.field("cluster_enabled", u8::from(cx.services.cluster.is_some()));

@@ -121,6 +121,11 @@ pub(super) fn failover(cx: &mut Context<'_>) -> Outcome {
     if !keeps_tenants && cx.services.tenants.count() > 0 {
         return Err(error("FAILOVER target has no tenants, and this server has some."));
     }
+    let keeps_region =
+        named.map_or_else(|| replicas.iter().any(|it| it.is_ferrokit()), |it| it.is_ferrokit());
+    if !keeps_region && cx.services.regions.is_leading() {
+        return Err(error("FAILOVER target runs Redis or Valkey, which cannot lead a region."));
+    }
     let target = named.map(|replica| replica.address());
     if !replication.role.begin_failover(Failover { target, ..failover }) {
         return Err(error("FAILOVER already in progress."));

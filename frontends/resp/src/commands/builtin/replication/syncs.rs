@@ -8,6 +8,7 @@ use ferrokit_slots::SlotSet;
 use crate::commands::context::Context;
 use crate::commands::routing::refuse_in_cluster;
 use crate::configuration::settings::primary::parse_host;
+use crate::configuration::settings::regions::parse_address;
 use crate::replication::NEEDS_UPGRADE;
 use crate::replication::message::{CAPABILITY, GREETING, TENANTS_CAPABILITY};
 use crate::replication::records::{Id, RedisPosition};
@@ -27,6 +28,9 @@ pub(super) fn replconf(cx: &mut Context<'_>) -> Outcome {
     let args = cx.args;
     if args.len().is_multiple_of(2) {
         return Err(Refusal::SYNTAX);
+    }
+    if args.len() == 3 && args.is(1, "region-address") {
+        return exchange_region_addresses(cx);
     }
     let is_in_cluster = cx.services.cluster.is_some();
     let own_kind = checkpoint_kind(&cx.services.settings);
@@ -73,6 +77,15 @@ pub(super) fn replconf(cx: &mut Context<'_>) -> Outcome {
         }
     }
     cx.reply.ok();
+    Ok(())
+}
+
+/// Each side tells where other regions reach it, so that these find the primary after a failover.
+fn exchange_region_addresses(cx: &mut Context<'_>) -> Outcome {
+    introduction(cx).region_address = Some(parse_address(cx.args.at(2)).ok_or(Refusal::SYNTAX)?);
+    let regions = &cx.services.regions;
+    regions.note_own_end(&cx.session.client.local);
+    cx.reply.status(&regions.own_address(&cx.services.settings));
     Ok(())
 }
 

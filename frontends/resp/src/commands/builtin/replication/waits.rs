@@ -90,12 +90,12 @@ fn quorum(cx: &Context<'_>, replicas: i64) -> Quorum {
 fn answer_or_block(cx: &mut Context<'_>, timeout: Option<Duration>, reply: DeferredReply) {
     let replicas = &cx.services.replication.replicas;
     if !cx.session.routing.begin_wait() {
-        return reply.unreachable().write(replicas, cx.reply);
+        return reply.unreachable().write(cx.services, cx.reply);
     }
     cx.session.routing.forget_unawaited();
     let is_reached = reply.quorum().is_none_or(|it| replicas.count_having(it) >= it.replicas);
     if is_reached || !waiting::may_wait(cx) {
-        return reply.write(replicas, cx.reply);
+        return reply.write(cx.services, cx.reply);
     }
     cx.session.blocked = Some(Box::new(Blocked {
         timeout,

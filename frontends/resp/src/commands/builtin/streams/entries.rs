@@ -118,7 +118,7 @@ async fn add(cx: &mut Context<'_>) -> Outcome {
         }
     }
     if let Some(id) = args.get(next) {
-        options.id = NewId::parse(id).ok_or(INVALID_ID)?;
+        options.id = cx.db.parse_new_id(args.at(1), id).ok_or(INVALID_ID)?;
     }
     // A primary sends the id that it has chosen.
     let may_name_id = producer.is_none() || cx.session.modes.contains(Modes::APPLIES);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ferrokit_engine::{Clock, Result};
 use ferrokit_redis::Store;
 use ferrokit_redis::records::Records;
-use ferrokit_redis::transfer::{Selection, StillExport, records_chunk};
+use ferrokit_redis::transfer::{Selection, StillExport, records_chunk, region_chunk};
 use ferrokit_slots::{Precision, SLOTS, SlotSet};
 use futures_util::future::try_join_all;
 
@@ -92,6 +92,11 @@ async fn check_primary(connection: &mut Connection, replaces: bool) -> Result<()
     }
     if connection.info("replication", "role").await?.is_none_or(|it| it != "master") {
         return Err(refused(format!("{place} follows another server")));
+    }
+    if replaces && connection.info("regions", "region_name").await?.is_some_and(|it| !it.is_empty())
+    {
+        let advice = "restore into new servers, without --replace";
+        return Err(refused(format!("{place} is in a region, and cannot be flushed: {advice}")));
     }
     connection.ask_line(&format!("CLUSTER RESTORESLOTS CHECK {VERSION}")).await?;
     let mut has_keys = connection.ask(&[b"RANDOMKEY"]).await?.is_some();
@@ -210,6 +215,9 @@ impl Loading<'_> {
         let expected_bytes = volume.bytes + volume.tenant_bytes;
         let mut sender = Sender { connection, unanswered: 0, bytes: 0, expected_bytes, ticker };
         sender.send(&records_chunk(self.records)).await?;
+        if let Some(record) = self.sources.iter().find_map(|it| it.metadata.region.as_ref()) {
+            sender.send(&region_chunk(record)).await?;
+        }
         for (source, shared) in parts(self.sources, slots) {
             self.send_keys(&mut sender, &source.store, &shared, |chunk| chunk).await?;
         }

@@ -51,6 +51,8 @@ pub(super) struct Metadata {
     pub(super) records: Records,
     pub(super) libraries: Vec<Vec<u8>>,
     pub(super) has_feeds: bool,
+    /// See [`Store::export_region`].
+    pub(super) region: Option<Vec<u8>>,
 }
 
 /// What one source has of a named tenant.
@@ -156,11 +158,11 @@ impl<'u> Unpacker<'u> {
     }
 
     fn metadata_of_file(&self, name: &str, loaded: Loaded) -> Result<Metadata> {
-        let ShardFields { records, feeds, .. } = ShardFields::of_file(&loaded)?;
+        let ShardFields { records, feeds, region, .. } = ShardFields::of_file(&loaded)?;
         let Imported { records, omissions, .. } =
             rdb::import_module_data(self.template, &loaded, records);
         omissions.iter().for_each(|omission| tell(&format!("{name}: {omission}")));
-        Ok(Metadata { records, libraries: loaded.libraries, has_feeds: !feeds.is_empty() })
+        Ok(Metadata { records, libraries: loaded.libraries, has_feeds: !feeds.is_empty(), region })
     }
 
     /// `None` if the archive lacks the moment, as that of a server which has joined or left does.
@@ -283,5 +285,6 @@ async fn metadata_of_store(name: &str, store: &Store) -> Result<Metadata> {
     let records = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally).records().await;
     let libraries = store.libraries().await.map_err(error_of)?;
     let has_feeds = !store.feeds().await.map_err(error_of)?.is_empty();
-    Ok(Metadata { records: records.map_err(error_of)?, libraries, has_feeds })
+    let region = store.export_region().await.map_err(error_of)?;
+    Ok(Metadata { records: records.map_err(error_of)?, libraries, has_feeds, region })
 }

@@ -1,0 +1,194 @@
+//! Opens the region of a primary, runs it on a thread of its own, and closes it.
+//!
+//! The writes of clients are held from before the store becomes a primary until its region is open.
+//! If that fails, a store with a region's record refuses the writes of shared keys by itself.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `site` | the server, as the region sees it |
+//! | `dialing`, `accepting` | the two ends of a link, up to REGION LINK |
+
+mod accepting;
+mod dialing;
+mod site;
+
+pub(crate) use accepting::accept;
+
+use std::sync::Arc;
+
+use ferrokit_engine::{Error, ErrorKind, KeyspaceId, Result};
+use ferrokit_redis::{ClientId, Refusal, Store, Tally};
+use ferrokit_regions::{Options, Region, check_shareable};
+use tokio::sync::{Notify, mpsc};
+use tokio::task::{LocalSet, spawn_local};
+
+use self::site::OwnSite;
+use crate::commands::Services;
+use crate::regions::options::{self, OPERATION};
+use crate::regions::{Arrival, OpenRegion};
+use crate::replication::role::Renewal;
+use crate::system::lock;
+
+/// Connections on their way to the thread of the region. Further ones are closed.
+const ARRIVALS_MAX: usize = 1024;
+
+fn error_of(refusal: Refusal) -> Error {
+    refusal.into_error(OPERATION)
+}
+
+/// Refuses a store that cannot be the configured region. It runs while the server is loading.
+pub(crate) fn prepare(services: &Services, store: &Store) -> Result<()> {
+    let Services { host, settings, .. } = services;
+    if ferrokit_engines::is_read_only(&**store.own_engine()) {
+        let why = "an engine that is opened read-only cannot be a region";
+        return settings.region.is_empty().then_some(()).ok_or(Error::invalid(OPERATION, why));
+    }
+    let options = host.wait(options::resolve(settings, store))?;
+    // A member of a cluster opens its region too late to refuse the start.
+    if let Some(options) = options.as_ref().filter(|_| services.cluster.is_some())
+        && !host.wait(store.has_region_record()).map_err(error_of)?
+    {
+        host.wait(check_shareable(store, &options.scope)).map_err(error_of)?;
+    }
+    Ok(())
+}
+
+/// Opens the region of a server that starts as a primary, before its loading ends.
+pub(crate) fn start(services: &Arc<Services>) -> Result<()> {
+    match open(services) {
+        // A server must start on a full device too. `keep_open` tries again.
+        Err(error) if error.kind() == ErrorKind::OutOfSpace => Ok(()),
+        opened => opened,
+    }
+}
+
+/// Carries a renewal out, and opens the region. Returns false after a failure, which INFO then shows.
+pub(super) fn keep_open(services: &Arc<Services>, renewal: Option<Renewal>) -> bool {
+    let renewed = renewal.map_or(Ok(()), |renewal| renew(services, renewal));
+    let failure = renewed.and_then(|()| open(services)).err().map(|error| error.to_string());
+    if services.regions.set_failure(failure.clone())
+        && let Some(error) = &failure
+    {
+        tracing::error!(error, "the region is not open");
+    }
+    failure.is_none()
+}
+
+/// Closes the region of a primary whose clients are gone, or wait.
+pub(crate) fn end(services: &Services) {
+    close(services);
+    let store = services.store();
+    // The replicator and the store keep each other alive.
+    if store.has_shared_keys()
+        && let Err(refusal) = services.host.wait(store.set_replicator(None))
+    {
+        tracing::debug!(%refusal, "the store has failed while its region was closed");
+    }
+}
+
+/// Ends the links, and waits for their last write. The writes of clients are still captured.
+pub(super) fn close(services: &Services) {
+    let mut thread = lock(&services.regions.thread);
+    services.regions.set_failure(None);
+    let Some(open) = services.regions.open.swap(None) else { return };
+    open.stop.notify_one();
+    if thread.take().is_some_and(|thread| thread.join().is_err()) {
+        tracing::error!("the thread of the region panicked");
+    }
+    tracing::info!(region = open.name, "the region is closed");
+}
+
+/// Opens the region of a primary, unless it is open.
+fn open(services: &Arc<Services>) -> Result<()> {
+    let Services { host, settings, regions, replication, .. } = &**services;
+    let store = services.store();
+    let mut thread = lock(&regions.thread);
+    let takes_writes =
+        !store.is_replica() && !ferrokit_engines::is_read_only(&**store.own_engine());
+    if thread.is_some() || !takes_writes || replication.role.is_stopping() {
+        return Ok(());
+    }
+    let Some(options) = host.wait(options::resolve(settings, store))? else {
+        return host.wait(make_plain(services)).map_err(error_of);
+    };
+    let name = options.name.clone();
+    let failed = |error| Error::io(OPERATION, error);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(failed)?;
+    let Some(region) = runtime.block_on(open_unless_stopped(services, options))? else {
+        return Ok(());
+    };
+    let (arrivals, arrived) = mpsc::channel(ARRIVALS_MAX);
+    let run = replication.role.order().number;
+    let open = Arc::new(OpenRegion { region, name, run, arrivals, stop: Notify::new() });
+    let work = serve(Arc::clone(services), Arc::clone(&open), arrived);
+    let body = Box::new(move || {
+        LocalSet::new().block_on(&runtime, Box::pin(work));
+        // Resolving a name cannot be interrupted.
+        runtime.shutdown_background();
+    });
+    *thread = Some(host.env.spawner.spawn("ferrokit-region", body).map_err(failed)?);
+    tracing::info!(region = open.name, "the region is open");
+    regions.open.store(Some(open));
+    // CONFIG SET may have come meanwhile.
+    regions.tune(settings);
+    Ok(())
+}
+
+/// The first opening examines every key, which must not delay a shutdown.
+async fn open_unless_stopped(services: &Arc<Services>, options: Options) -> Result<Option<Region>> {
+    // That of a failed attempt must not write to the log while this one reads it.
+    services.store().set_replicator(None).await.map_err(error_of)?;
+    let site = Arc::new(OwnSite(Arc::clone(services)));
+    let opening = Box::pin(Region::open(services.persistence.shared_store(), options, site));
+    tokio::select! {
+        region = opening => region.map(Some).map_err(error_of),
+        () = services.replication.role.stopped() => Ok(None),
+    }
+}
+
+async fn make_plain(services: &Services) -> ferrokit_redis::Result<()> {
+    let store = services.store();
+    if options::wants_plain_store(&services.settings) && store.has_region_record().await? {
+        store.forget_region().await?;
+        tracing::warn!("the store is no region any more, and keeps its keys");
+    }
+    options::drop_restored_record(store).await
+}
+
+fn renew(services: &Services, renewal: Renewal) -> Result<()> {
+    end(services);
+    let store = services.store();
+    let work = async {
+        if renewal == Renewal::Reset || store.restored_region().await?.is_none() {
+            store.forget_region().await?;
+        }
+        if renewal == Renewal::Reset {
+            let mut tally = Tally::default();
+            store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally).flush_all().await?;
+            store.committed(tally.ticket).await?;
+        }
+        Ok(())
+    };
+    services.host.wait(Box::pin(work)).map_err(error_of)
+}
+
+async fn serve(
+    services: Arc<Services>,
+    open: Arc<OpenRegion>,
+    mut arrived: mpsc::Receiver<Arrival>,
+) {
+    let accepting = async {
+        while let Some(arrival) = arrived.recv().await {
+            spawn_local(accepting::serve(Arc::clone(&services), Arc::clone(&open), arrival));
+        }
+    };
+    let closing = async {
+        tokio::select! {
+            () = accepting => {}
+            () = open.stop.notified() => {}
+        }
+        open.region.close().await;
+    };
+    tokio::join!(open.region.run(), closing);
+}

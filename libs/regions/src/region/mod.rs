@@ -1,0 +1,124 @@
+//! [`Region`], which the server uses.
+
+use std::sync::Arc;
+
+use ferrokit_redis::Store;
+
+use crate::Result;
+use crate::copying::check_shareable;
+use crate::links::{Options, Primary, Site, Status, Stream, Tuning};
+use crate::state::{Counters, Record, Round, Scope, failure, is_name};
+
+/// One run of a primary in its region. Only [`run`](Self::run) needs a tokio runtime with timers.
+/// Any thread may call the other methods, and may drop their futures.
+pub struct Region {
+    primary: Arc<Primary>,
+}
+
+impl Region {
+    /// Reads or makes the record, and becomes the store's replicator.
+    pub async fn open(store: Arc<Store>, options: Options, site: Arc<dyn Site>) -> Result<Self> {
+        let record = Box::pin(find_record(&store, &options)).await?;
+        let primary = Box::pin(Primary::open(store, options, site, record)).await?;
+        Ok(Self { primary: Arc::new(primary) })
+    }
+
+    /// Runs the links and the rounds until [`close`](Self::close).
+    pub async fn run(&self) {
+        Box::pin(self.primary.run()).await;
+    }
+
+    /// Ends the links, and waits for their writes. The store keeps its replicator.
+    pub async fn close(&self) {
+        self.primary.tasks.close().await;
+    }
+
+    /// Takes a connection that another region has dialed. `run` serves it.
+    pub fn accept(&self, stream: Box<dyn Stream>) {
+        self.primary.accept(stream);
+    }
+
+    /// Links this region with the one at `host:port`. A copy may still run afterwards.
+    pub async fn add(&self, address: &str) -> Result<()> {
+        self.primary.tasks.call(Box::pin(Arc::clone(&self.primary).add(address.to_owned()))).await
+    }
+
+    /// Removes a region from the mesh. With its own name, this one leaves.
+    pub async fn remove(&self, name: &str) -> Result<()> {
+        self.primary.tasks.call(Box::pin(Arc::clone(&self.primary).remove(name.to_owned()))).await
+    }
+
+    /// Stops or resumes this server's links with a region, in both directions.
+    pub fn pause(&self, name: &str, is_paused: bool) -> Result<()> {
+        self.primary.pause(name, is_paused)
+    }
+
+    /// Returns a position behind all writes of this server so far.
+    pub fn position(&self) -> u64 {
+        self.primary.log.next()
+    }
+
+    /// Returns how many other regions have all writes before a position.
+    pub fn confirmed(&self, position: u64) -> usize {
+        self.primary.confirmed(position)
+    }
+
+    /// Waits until [`confirmed`](Self::confirmed) is at least `regions`, or the region is closed.
+    pub async fn wait(&self, position: u64, regions: usize) -> usize {
+        self.primary.wait(position, regions).await
+    }
+
+    /// Changes the options.
+    pub fn tune(&self, tuning: Tuning) {
+        self.primary.tune(tuning);
+    }
+
+    /// Returns the state of the store and of its links.
+    pub fn status(&self) -> Status {
+        self.primary.status()
+    }
+
+    /// Returns what this run has done.
+    pub fn counters(&self) -> &Counters {
+        &self.primary.local.counters
+    }
+
+    /// Returns the record, for the shard that takes slots from this one.
+    pub fn record_for_move(&self) -> Vec<u8> {
+        self.primary.record().encode()
+    }
+
+    /// Checks that keys and shadows can move here from the shard with this record. A shard without
+    /// slots takes the record as its own. Call it before the first key arrives, and again while
+    /// the source is frozen. After an error, the move can be tried again later.
+    pub async fn admit_move(&self, record: &[u8]) -> Result<()> {
+        let source = Record::decode(record)?;
+        self.primary.tasks.call(Box::pin(Arc::clone(&self.primary).admit_move(source))).await
+    }
+}
+
+/// Returns the name and the scope with which a store was last opened as a region.
+pub async fn stored(store: &Store) -> Result<Option<(String, Scope)>> {
+    Ok(Record::load(store).await?.map(|record| (record.name, record.scope)))
+}
+
+/// Returns the store's record, or a new one. Keys that become shared must have a merge rule.
+async fn find_record(store: &Store, options: &Options) -> Result<Record> {
+    let Options { name, scope, .. } = options;
+    if !is_name(name) {
+        return Err(failure("the name of a region has 1 to 64 letters, digits, '-', '_' or '.'"));
+    }
+    let mut found = Record::load_restored(store, name).await?;
+    if found.is_none() {
+        found = Record::load(store).await?;
+    }
+    let new = || Record { name: name.clone(), round: Round::FIRST, ..Record::default() };
+    let record = found.unwrap_or_else(new);
+    if record.name != *name {
+        return Err(failure(format!("the store belongs to region {}, not {name}", record.name)));
+    }
+    if !record.scope.covers(scope) || store.restored_region().await?.is_some() {
+        check_shareable(store, scope).await?;
+    }
+    Ok(record)
+}

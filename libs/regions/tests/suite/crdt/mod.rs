@@ -1,0 +1,7 @@
+//! The replicated data types, without a store.
+
+mod amounts;
+mod encoding;
+mod histories;
+mod model;
+mod replica;

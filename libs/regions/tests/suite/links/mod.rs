@@ -1,0 +1,12 @@
+//! Real regions, linked by pipes, in paused time.
+
+mod documents;
+mod failures;
+mod format;
+mod members;
+mod network;
+mod server;
+mod sessions;
+mod simulation;
+mod slow;
+mod world;
