@@ -6,6 +6,7 @@ import { Analysis } from "./pages/analysis/page";
 import { Console } from "./pages/console/page";
 import { Keys } from "./pages/keys/page";
 import { Overview } from "./pages/overview/page";
+import { Regions } from "./pages/regions";
 import { Search } from "./pages/search/page";
 import { Tenants } from "./pages/tenants/page";
 import { Topology } from "./pages/topology/page";
@@ -33,6 +34,7 @@ const PAGES: Page[] = [
   { id: "search", title: "Search", View: Search },
   { id: "analysis", title: "Analysis", View: Analysis },
   { id: "topology", title: "Topology", View: Topology },
+  { id: "regions", title: "Regions", View: Regions },
   { id: "tenants", title: "Tenants", View: Tenants },
 ];
 

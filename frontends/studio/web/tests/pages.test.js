@@ -213,6 +213,7 @@ test(
         "search?query=*",
         "analysis?tab=clients",
         "topology",
+        "regions",
       ]) {
         await user.open(route);
         await user.page.locator("main .card:visible").first().waitFor();

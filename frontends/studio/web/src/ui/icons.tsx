@@ -10,6 +10,7 @@ const PATHS = {
   search: `${circle(9, 9, 5.5)}M13 13l4 4`,
   analysis: "M4 17v-6M10 17V3M16 17V8",
   topology: `${circle(10, 4.5, 2)}${circle(4, 15.5, 2)}${circle(16, 15.5, 2)}M9 6.5l-4 7M11 6.5l4 7`,
+  regions: `${circle(10, 10, 7)}M3 10h14M10 3c-4 4-4 10 0 14M10 3c4 4 4 10 0 14`,
   tenants: "M3 3h5.5v5.5H3zM11.5 3H17v5.5h-5.5zM3 11.5h5.5V17H3zM11.5 11.5H17V17h-5.5z",
   erase: "M7 16.5L3 12.5l8.5-8.5 5.5 5.5-7 7zM7 8.5l5.5 5.5M10 16.5h7",
   add: "M10 4v12M4 10h12",

@@ -1,6 +1,6 @@
 //! What an operator should know at once, in plain words.
 
-use super::{Info, Node};
+use super::{Info, Node, property};
 
 /// A replica reports to its primary every second.
 const REPLICA_SILENCE_SECS_MAX: u64 = 10;
@@ -33,6 +33,11 @@ pub(crate) fn warnings(info: &Info) -> Vec<String> {
             warnings.push(format!("The replica {address} has been silent for {secs} s."));
         }
     }
+    for (_, peer) in info.numbered("region_peer") {
+        if let state @ ("down" | "paused") = property(peer, ',', "state") {
+            warnings.push(format!("The region {} is {state}.", property(peer, ',', "name")));
+        }
+    }
     warnings
 }
 
@@ -48,6 +53,10 @@ mod tests {
             of("writes_refused_causes:device_full replica\nwrites_refused_reason:no space\n\
                 slave0:ip=h,port=1,state=online,lag=11\nslave1:ip=h,port=2,state=online,lag=1"),
             ["Writes are refused: no space.", "The replica h:1 has been silent for 11 s."]
+        );
+        assert_eq!(
+            of("region_peer0:name=eu,state=online\nregion_peer1:name=us,state=down"),
+            ["The region us is down."]
         );
     }
 }

@@ -6,6 +6,7 @@ const RISKS: [RegExp, string][] = [
   [/^FLUSHALL /, "It deletes all keys of all databases."],
   [/^FLUSHDB /, "It deletes all keys of this database."],
   [/^TENANT (DROP|ERASE) /, "It deletes all data of the tenant."],
+  [/^REGION (ADD|REMOVE) /, "It changes which regions share their data."],
   [/^SWAPDB /, "All clients of the two databases will see the other's data."],
   [/^SHUTDOWN /, "It stops the server, and the studio with it."],
   [/^(REPLICAOF|SLAVEOF) (?!NO )/, "It replaces this server's data with another's."],

@@ -8,6 +8,7 @@ import type { Sample } from "./samples";
 const NEARLY_FULL = 0.9;
 const REPLICA_LAG_BYTES_MAX = 64 << 20;
 const REPLICA_SILENCE_SECONDS_MAX = 10;
+const CLOCK_SKEW_SECONDS_MAX = 5;
 const INTENDED_REFUSALS = ["replica", "read_only"];
 
 export interface Warning {
@@ -116,6 +117,28 @@ function* ofCopies(info: Figures): Generator<Warning> {
   }
 }
 
+function* ofRegions(info: Figures): Generator<Warning> {
+  for (const [, peer] of info.records(/^region_peer\d+$/)) {
+    const name = toText(peer.text("name"));
+    const state = peer.text("state");
+    if (state === "down" || state === "paused") {
+      yield {
+        tone: state === "down" ? "bad" : "warn",
+        title: `The region ${name} is ${state}.`,
+        detail: "Metadata grows until it returns or is removed. REGION LIST says more.",
+      };
+    }
+    const skewSeconds = Math.abs(peer.number("clock_skew_ms")) / 1000;
+    if (skewSeconds > CLOCK_SKEW_SECONDS_MAX) {
+      yield {
+        tone: "warn",
+        title: `The clock of the region ${name} differs by ${formatSeconds(skewSeconds)}.`,
+        detail: "The clock that is ahead wins conflicts, and expires keys early.",
+      };
+    }
+  }
+}
+
 function* ofCluster(cluster: Figures): Generator<Warning> {
   if (cluster.text("cluster_state") === "fail") {
     yield {
@@ -137,5 +160,11 @@ function* ofCluster(cluster: Figures): Generator<Warning> {
 }
 
 export function warningsOf({ info, cluster }: Sample): Warning[] {
-  return [...ofStorage(info), ...ofCluster(cluster), ...ofCopies(info), ...ofLimits(info)];
+  return [
+    ...ofStorage(info),
+    ...ofCluster(cluster),
+    ...ofCopies(info),
+    ...ofRegions(info),
+    ...ofLimits(info),
+  ];
 }
