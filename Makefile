@@ -185,6 +185,9 @@ feeds: $(SERVER) ## copies that are built from feeds, with kills, failovers and 
 	scripts/feeds --server $(SERVER) --seed 1 --rounds 3
 	scripts/sqlite-mirror --server $(SERVER)
 
+regions: $(SERVER) ## regions that all take writes: the manual's timelines, and random commands under faults
+	scripts/regions --server $(SERVER) --seed 1
+
 redis-programs: $(SERVER) ## BullMQ, Celery, RQ, Sidekiq, redis-py and redis-rs at work
 	scripts/redis-programs --server $(SERVER)
 
@@ -302,6 +305,10 @@ node-upgrade: $(NODE) ## a rolling upgrade under load: make node-upgrade OLD_NOD
 
 planted-faults: ## the node's simulation finds each fault that is put in
 	cargo test $(WORKSPACE) --lib -- --ignored is_found
+
+regions-planted: ## the scenarios of regions find each fault that is put in (as root)
+	cargo build $(LEAN) -p ferrokit-server --bin ferrokit-server --features json,ferrokit-regions/planted-faults
+	scripts/regions --server $(TARGET)/lean/unoptimized/ferrokit-server --seed 1 --planted all
 
 slowdown: ## whether the benchmark notices a slower engine (on an idle machine)
 	cargo bench --locked -p ferrokit-bench --bench slowdown

@@ -1,0 +1,1 @@
+"""The parts of scripts/bench-regions. Each prints a table, and returns whether its bars are met."""
