@@ -76,7 +76,7 @@ def existing_data(world: World) -> None:
         send(region, f"SADD both {region}; HSET fields {region} 1; SET name {region}; SET count 5")
         soon = (time.time() + 1000) * 1000
         found = contents(region.primaries(), f"{region}:*")
-        own |= {key: content for key, content in found.items() if not 0 <= content.deadline < soon}
+        own |= {key: content for key, content in found.items() if content.deadline == -1 or content.deadline >= soon}
         region.primary.stop()
         region.start()
     join(eu, us)

@@ -131,6 +131,14 @@ impl<'a> Sender<'a> {
         Ok(has_backlog && is_long)
     }
 
+    async fn send_log_until(&mut self, end: u64) -> Result<()> {
+        while self.progress.position < end {
+            self.primary.log.wait_for(self.progress.position).await;
+            self.send_log().await?;
+        }
+        Ok(())
+    }
+
     /// Keeps the deltas that the peer holds. Those of slots that have moved away are among them.
     fn select(&self, commits: Commits) -> Result<Vec<u8>> {
         let peer = &self.link.peer;
@@ -192,6 +200,8 @@ impl<'a> Sender<'a> {
         let has_more = self.export(&mut merge, &mut commit).await?;
         self.merge = Some(merge);
         if !commit.is_empty() {
+            // The shadows may show a part of a commit that is still in the log.
+            self.send_log_until(self.primary.log.next()).await?;
             let mut commits = Vec::new();
             leb128::push_bytes(&mut commits, &commit);
             self.add_checkpoint();
