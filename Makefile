@@ -208,7 +208,7 @@ redis-cluster: $(SERVER) ## cluster mode: the manual's procedures, redis-cli, an
 
 ## The studio and the terminal
 
-NPM = npm --prefix frontends/studio/web --no-audit --no-fund
+NPM = npm --prefix server/studio/web --no-audit --no-fund
 
 studio: $(SERVER) ## the page's types and build, and its tests in Chromium
 	$(NPM) ci --ignore-scripts
@@ -218,7 +218,7 @@ studio: $(SERVER) ## the page's types and build, and its tests in Chromium
 terminal: $(SERVER) ## top and cli in tmux
 	scripts/terminal --server $(SERVER)
 
-studio-assets: ## build the page after a change in frontends/studio/web
+studio-assets: ## build the page after a change in server/studio/web
 	$(NPM) ci --ignore-scripts
 	$(NPM) run format
 	$(NPM) run build

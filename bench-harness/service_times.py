@@ -28,7 +28,7 @@ from harness.process import Process, run
 from harness.project import ROOT
 from harness.server import free_port
 
-sys.path.append(str(ROOT / "libs/node-grpc/proto"))
+sys.path.append(str(ROOT / "layers/node-grpc/proto"))
 load_proto: Any = vars(grpc)["protos_and_services"]
 admin, admin_service = load_proto("ferrokit/v1/cluster.proto")
 pipeline, pipeline_service = load_proto("ferrokit/v1/pipeline.proto")

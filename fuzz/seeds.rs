@@ -208,7 +208,7 @@ fn keep_payloads() {
 
 /// The valid payloads among the test vectors, which cover the encodings that only Redis writes.
 fn keep_collection_payloads() {
-    let vectors = include_str!("../libs/redis/src/dump/tests/vectors.txt");
+    let vectors = include_str!("../layers/redis/src/dump/tests/vectors.txt");
     for line in vectors.lines().filter(|line| !line.starts_with('#')) {
         let mut words = line.split(' ');
         let name = words.next().expect("a name");
@@ -281,8 +281,8 @@ const URLS: [(&str, &str); 5] = [
 
 /// A module that uses every import, and steps for it: a command whose result becomes the reply.
 fn keep_guests() {
-    let imports = include_str!("../libs/wasm/tests/suite/imports.wat");
-    let puppet = include_str!("../libs/wasm/tests/suite/puppet.wat");
+    let imports = include_str!("../server/wasm/tests/suite/imports.wat");
+    let puppet = include_str!("../server/wasm/tests/suite/puppet.wat");
     keep("wasm_host", "module", &wat::parse_str([imports, puppet].concat()).expect("a module"));
     keep("wasm_host", "steps", &[2, 8, 2, 0, 3, 40, 0, 0, 6, 40, 0, 0]);
 }

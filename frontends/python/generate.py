@@ -10,7 +10,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorSet
 
 PROJECT = Path(__file__).resolve().parent
 PACKAGE = PROJECT / "src/ferrokit"
-PROTO_ROOT = PROJECT.parents[1] / "libs/node-grpc/proto"
+PROTO_ROOT = PROJECT.parents[1] / "layers/node-grpc/proto"
 STUB_HEADER = b"# Written by generate.py from ferrokit/v1/*.proto. Do not edit.\n"
 NODE = "ferrokit/v1/node.proto"
 CLUSTER = "ferrokit/v1/cluster.proto"

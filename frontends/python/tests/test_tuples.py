@@ -5,7 +5,7 @@ import pytest
 from ferrokit import InvalidArgumentError
 from ferrokit.tuples import Float32, Stamp, key_range, pack, pack_stamped, unpack
 
-# Those of libs/transact/src/tuple/tests.rs. The first five are from `design/tuple.md` of
+# Those of layers/transact/src/tuple/tests.rs. The first five are from `design/tuple.md` of
 # FoundationDB (Apple Inc. and the project's authors, Apache-2.0).
 VECTORS = [
     ((b"foo\0bar",), b"\x01foo\0\xffbar\0"),

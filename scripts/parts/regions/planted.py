@@ -1,4 +1,4 @@
-"""The faults of libs/regions/src/planted.rs, and how the scenarios find them."""
+"""The faults of layers/regions/src/planted.rs, and how the scenarios find them."""
 
 from dataclasses import dataclass
 

@@ -1,4 +1,4 @@
-//! The parts of the feeds on one shard of a cluster. `libs/slots/docs/design.md` has the design.
+//! The parts of the feeds on one shard of a cluster. `layers/slots/docs/design.md` has the design.
 //!
 //! A part is a stream in a slot of the shard. When the shard's slots have changed, one transaction
 //! follows that: it appends the markers, and opens and closes parts. The relay waits for it.

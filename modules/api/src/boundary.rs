@@ -17,7 +17,7 @@ fn entries(directory: &Path) -> Vec<PathBuf> {
 
 fn modules() -> Vec<PathBuf> {
     let mut modules = entries(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../modules"));
-    modules.retain(|module| module.join("Cargo.toml").exists());
+    modules.retain(|module| module.join("Cargo.toml").exists() && !module.ends_with("api"));
     assert!(!modules.is_empty());
     modules
 }
