@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn a_group_is_there_until_it_is_dropped() {
         let Ok(group) = MemoryGroup::create(limit_bytes(64 << 20)) else {
-            println!("no memory cgroup may be made here");
+            ferrokit_testing::skip("no memory cgroup may be made here");
             return;
         };
         let path = PathBuf::from(group.name());

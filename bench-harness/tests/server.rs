@@ -345,7 +345,7 @@ fn redis_is_measured_where_it_is_and_left_out_where_it_is_not() {
     assert_eq!(of(&lines, "server").len(), 2);
 
     if Command::new("redis-server").arg("--version").stdout(Stdio::null()).status().is_err() {
-        println!("skipped: redis-server is not installed");
+        ferrokit_testing::skip("redis-server is not installed");
         return;
     }
     let mut with = Bench::new("redis", arguments);
@@ -385,7 +385,7 @@ fn valkey_is_driven_as_redis_where_it_is_and_left_out_where_it_is_not() {
         assert_eq!((runs.len(), &runs[1]["server"]), (4, &"valkey".into()));
         assert!(runs[1]["settings"].as_str().unwrap().starts_with("valkey-server --port 0"));
     } else {
-        println!("skipped: there is no redis-server to stand in for it");
+        ferrokit_testing::skip("there is no redis-server to stand in for it");
     }
     std::fs::remove_dir_all(&programs).unwrap();
 }
@@ -629,6 +629,9 @@ fn data_on_disk_gets_the_memory_that_is_asked_for() {
     assert_eq!(runs.len(), 1, "Redis keeps all data in memory");
     assert!(runs[0]["settings"].as_str().unwrap().contains("?memory=33554432"));
     assert!(text.contains("in a cgroup of 104 MiB") || text.contains("not confined"), "{text}");
+    if !text.contains("in a cgroup of") {
+        ferrokit_testing::skip("the server is not confined, since no memory cgroup may be made");
+    }
 }
 
 #[test]

@@ -107,7 +107,7 @@ fn the_page_is_current() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     // `cargo package` leaves this file. The page is no part of a package.
     if package.join("Cargo.toml.orig").exists() {
-        return;
+        return ferrokit_testing::skip("a package has no manual");
     }
     let path = package.join(PAGE);
     if std::env::var_os("FERROKIT_WRITE_DOCS").is_some_and(|value| value == "1") {

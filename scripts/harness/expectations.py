@@ -59,4 +59,5 @@ def passed(what: str) -> None:
 
 
 def not_checked(what: str, why: str) -> None:
-    print(f"NOT CHECKED: {what}; {why}", file=sys.stderr, flush=True)
+    """Reports what this machine cannot run. `.ci/run` collects these lines."""
+    print(f"SKIPPED: {what}; {why}", file=sys.stderr, flush=True)

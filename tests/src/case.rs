@@ -174,7 +174,7 @@ pub fn summarize<F: EngineFactory>(factory: F, machine: Machine, groups: &[&'sta
     let lab = Lab::new(Arc::new(factory), machine, "summary".to_owned());
     if let Err(reason) = lab.check_machine() {
         let cases: usize = groups.iter().map(|group| group.cases.len()).sum();
-        return say(&format!("{}: all {cases} cases skipped: {reason}", lab.title()));
+        return ferrokit_testing::skip(&format!("none of the {cases} cases can run: {reason}"));
     }
     let facts = lab.offers();
     let mut skipped = Vec::new();

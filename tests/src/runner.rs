@@ -5,7 +5,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 
@@ -25,6 +25,8 @@ pub struct Suite {
     is_extended: bool,
     /// What the engine offers, or why the machine cannot be had.
     offers: OnceLock<Result<Offers, String>>,
+    /// A refused machine is reported once for all cases.
+    skip_report: Once,
 }
 
 /// The cases that the program's arguments select.
@@ -39,7 +41,7 @@ struct Selection {
 ///
 /// A case that does not apply to its engine is not a test. With the argument `--left-out`, the
 /// program runs nothing, and lists those cases with their reasons. A case that applies, but whose
-/// machine this system refuses, counts as ignored.
+/// machine this system refuses, counts as ignored, and its suite is reported as skipped.
 pub fn run(suites: impl IntoIterator<Item = Suite>) -> ExitCode {
     let arguments = Arguments::from_iter(std::env::args_os().filter(|it| it != LEFT_OUT_FLAG));
     let mut selection = Selection::default();
@@ -67,6 +69,7 @@ impl Suite {
             groups: GROUPS.to_vec(),
             is_extended: false,
             offers: OnceLock::new(),
+            skip_report: Once::new(),
         }
     }
 
@@ -140,7 +143,11 @@ impl Suite {
         let seed = lab.seed();
         let outcome = match self.offers(&lab) {
             Ok(_) => run_on_thread(lab, case.run),
-            Err(reason) => Ok(Outcome::Skipped(reason.clone())),
+            Err(reason) => {
+                let name = format!("the conformance suite {}", self.name);
+                self.skip_report.call_once(|| ferrokit_testing::skip_named(&name, reason));
+                Ok(Outcome::Skipped(reason.clone()))
+            }
         };
         match outcome {
             Ok(Outcome::Passed) => Ok(Completion::Completed),

@@ -61,7 +61,7 @@ fn threads_work_without_the_calls_that_only_linux_has() {
 fn threads_take_over_where_io_uring_is_refused() {
     // The environment of the test run may have decided already.
     if std::env::var("FERROKIT_IO").is_ok_and(|io| io == "uring") {
-        eprintln!("skipped: FERROKIT_IO=uring forbids the fallback");
+        ferrokit_testing::skip("FERROKIT_IO=uring forbids the fallback");
         return;
     }
     let directory = TempDir::new("io-refused");

@@ -3,6 +3,7 @@
 //! - A test waits for an event with [`until`], or moves an injected clock. It sets no upper bound on
 //!   real time but [`PATIENCE`].
 //! - A random test takes its [`seed`] and the size of its sample ([`effort`]) from here.
+//! - A test that this machine cannot run says so with [`skip`] or [`or_skip`].
 //!
 //! | variable | effect |
 //! |---|---|
@@ -13,7 +14,9 @@
 #![forbid(unsafe_code)]
 
 mod sample;
+mod skips;
 mod wait;
 
 pub use sample::{effort, is_soak, sample, seed, seed_or, variable};
+pub use skips::{or_skip, skip, skip_named};
 pub use wait::{Deadline, PATIENCE, eventually, until};

@@ -9,8 +9,7 @@ const USUAL_SEED: u64 = 1;
 /// Half of the bits leave room for tests that count up from the seed.
 static FRESH_SEED: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(0) >> 32);
 
-/// Returns `thorough` under `FERROKIT_THOROUGH=1`, which CI sets, or in a [soak](is_soak), and `quick`
-/// otherwise.
+/// Returns `thorough` under `FERROKIT_THOROUGH=1` or in a [soak](is_soak), and `quick` otherwise.
 pub fn effort<T>(quick: T, thorough: T) -> T {
     if is_set("FERROKIT_THOROUGH") || is_soak() { thorough } else { quick }
 }

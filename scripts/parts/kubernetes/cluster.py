@@ -26,17 +26,22 @@ def enter(node_count: int = NODE_COUNT, logs: Path | None = None) -> None:
     if is_inside():
         wait_until(READY.exists, "Kubernetes has started", START_SECONDS)
         return
-    if os.geteuid() != 0:
-        sys.exit("the local Kubernetes needs root")
-    for program in ("ip", "nft", "openssl", "pgrep"):
-        if not shutil.which(program):
-            sys.exit(f"the local Kubernetes needs {program}")
+    if reason := obstacle():
+        sys.exit(reason)
     tools.install()
     # Nothing stays behind, however this process ends.
     command = ["setpriv", "--pdeathsig=KILL", *namespaces.UNSHARE, "--net", *namespaces.python_command("cluster")]
     command += [str(node_count), str(logs.resolve() if logs else LOGS), sys.executable, *sys.orig_argv[1:]]
     namespaces.leave_interrupts_to_children()
     sys.exit(subprocess.run(command, env=environment(), check=False).returncode)
+
+
+def obstacle() -> str | None:
+    """Why this machine cannot run the local Kubernetes."""
+    if os.geteuid() != 0:
+        return "the local Kubernetes needs root"
+    missing = [program for program in ("ip", "nft", "openssl", "pgrep") if not shutil.which(program)]
+    return f"the local Kubernetes needs {', '.join(missing)}" if missing else None
 
 
 def is_inside() -> bool:

@@ -305,7 +305,7 @@ mod tests {
     fn the_reads_of_several_tasks_are_submitted_together() {
         let options = UringOptions { reads_cached_inline: false, ..UringOptions::default() };
         let Ok(fs) = UringFs::new(&Env::system(), options) else {
-            return eprintln!("skipped: io_uring is refused here");
+            return ferrokit_testing::skip("io_uring is refused here");
         };
         let _ring = fs.register_thread().unwrap();
         let program = std::env::current_exe().unwrap();
@@ -327,7 +327,7 @@ mod tests {
     fn the_watchdog_rests_with_the_ring_and_resumes_at_its_next_request() {
         let options = UringOptions { reads_cached_inline: false, ..UringOptions::default() };
         let Ok(fs) = UringFs::new(&Env::system(), options) else {
-            return eprintln!("skipped: io_uring is refused here");
+            return ferrokit_testing::skip("io_uring is refused here");
         };
         let _ring = fs.register_thread().unwrap();
         let core = CURRENT.with_borrow(|current| Arc::clone(&current.as_ref().unwrap().core));

@@ -57,7 +57,7 @@ fn auto() {
 fn a_thread_with_a_ring_leaves_the_reads_of_an_uncached_file_to_it() {
     let host = Host::system(IoBackend::Auto).expect("a backend");
     let Some(ring) = host.fs.register_thread().expect("a registration") else {
-        return eprintln!("skipped: this backend has no rings");
+        return ferrokit_testing::skip("this backend has no rings");
     };
     let directory = TempDir::new("cold-probes");
     let path = format!("{}/file", directory.path());
@@ -77,7 +77,7 @@ fn a_thread_with_a_ring_leaves_the_reads_of_an_uncached_file_to_it() {
         }
     };
     if !is_read_at_once() {
-        return eprintln!("skipped: this file system refuses reads that must not wait");
+        return ferrokit_testing::skip("this file system refuses reads that must not wait");
     }
     let raw = std::fs::OpenOptions::new().read(true).open(&path).expect("a file");
     let is_missed = |_: &u32| {
@@ -85,7 +85,7 @@ fn a_thread_with_a_ring_leaves_the_reads_of_an_uncached_file_to_it() {
         !is_read_at_once()
     };
     if (0..100).filter(is_missed).count() < 90 {
-        return eprintln!("skipped: this file system keeps its files in memory");
+        return ferrokit_testing::skip("this file system keeps its files in memory");
     }
     // The file is cached from here on.
     let direct_reads = |reads| (0..reads).filter(|_| is_read_at_once()).count();

@@ -27,6 +27,9 @@ fn in_new_directory(body: impl FnOnce(&Path)) {
 /// The text of a page of the repository. `None` in a package, which has no such pages.
 fn page(path: &str) -> Option<String> {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let is_package = package.join("Cargo.toml.orig").exists();
-    (!is_package).then(|| std::fs::read_to_string(package.join("../..").join(path)).unwrap())
+    if package.join("Cargo.toml.orig").exists() {
+        ferrokit_testing::skip("a package has no manual");
+        return None;
+    }
+    Some(std::fs::read_to_string(package.join("../..").join(path)).unwrap())
 }

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use ferrokit_engine::{Clock, UnixMillis};
 use ferrokit_storage::sim::{FaultKind, FaultPlan, OpKind, SimMachine};
+use ferrokit_testing::or_skip;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -180,7 +181,7 @@ fn with_each_io(test: impl Fn(&Rig, &[Peer; 2])) {
         }
         test(&rig, &[rig.client(1), rig.client(1)]);
     }
-    if let Ok(_reactor) = Reactor::open() {
+    if let Some(_reactor) = or_skip("a reactor", Reactor::open()) {
         let rig = Rig::new(&[]);
         test(&rig, &[rig.client(1), rig.client(1)]);
     }
@@ -215,7 +216,7 @@ fn no_connection_moves_to_a_blocked_worker() {
 #[test]
 fn protocol_subscription_transaction_and_partial_request_survive_a_move() {
     move_with_state();
-    if let Ok(_reactor) = Reactor::open() {
+    if let Some(_reactor) = or_skip("a reactor", Reactor::open()) {
         move_with_state();
     }
 }
@@ -265,7 +266,7 @@ fn replies_leave_at_the_end_of_the_round() {
 
 #[test]
 fn the_reply_to_a_lone_client_leaves_with_the_sleep_of_the_reactor() {
-    let Ok(reactor) = Reactor::open() else { return };
+    let Some(reactor) = or_skip("a reactor", Reactor::open()) else { return };
     let rig = Rig::new(&[]);
     let mut peer = rig.client(1);
     let worker = &rig.workers[1];
@@ -281,7 +282,7 @@ fn the_reply_to_a_lone_client_leaves_with_the_sleep_of_the_reactor() {
 
 #[test]
 fn a_connection_that_is_cut_with_a_queued_reply_closes_before_the_sleep() {
-    let Ok(_reactor) = Reactor::open() else { return };
+    let Some(_reactor) = or_skip("a reactor", Reactor::open()) else { return };
     let rig = Rig::new(&[]);
     let mut peer = rig.client(1);
     send(&peer, "PING\r\n");

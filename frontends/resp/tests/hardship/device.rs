@@ -28,7 +28,7 @@ impl Device {
             .status();
         let is_mounted = mounted.is_ok_and(|status| status.success());
         if !is_mounted {
-            println!("SKIPPED: no device fills up, since mounting one needs root");
+            ferrokit_testing::skip("no device fills up, since mounting one needs root");
         }
         Self { directory, is_mounted }
     }

@@ -117,7 +117,7 @@ fn own_address() -> Option<std::net::IpAddr> {
 #[test]
 fn other_machines_are_turned_away_while_there_is_no_password() {
     let Some(address) = own_address() else {
-        eprintln!("skipped: the machine has no address but loopback");
+        ferrokit_testing::skip("the machine has no address but loopback");
         return;
     };
     let server = ChildServer::of({

@@ -33,6 +33,9 @@ fn check(element: Element, a: &[f64], b: &[f64]) {
 fn all_kernels_agree_at_every_length() {
     use Element::*;
 
+    if cfg!(target_arch = "x86_64") && wider().count() < 2 {
+        ferrokit_testing::skip("this processor cannot run the kernels for AVX-512, or for AVX2");
+    }
     for element in [F32, F64, F16, Bf16, I8, U8] {
         let least = if element == U8 { 0 } else { -100 };
         for count in 1..300 {

@@ -1,4 +1,4 @@
-//! A reactor with pairs of sockets. Where the system has no suitable io_uring, nothing is tested.
+//! A reactor with pairs of sockets. Without a suitable io_uring, these tests are skipped.
 
 use std::io::{Read, Write};
 use std::os::fd::AsRawFd;
@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ferrokit_engine::{Env, block_on};
-use ferrokit_testing::PATIENCE;
+use ferrokit_testing::{PATIENCE, or_skip};
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::*;
@@ -50,7 +50,7 @@ fn linger() {
 
 #[test]
 fn one_call_sends_a_reply_sleeps_and_reads_the_next_request() {
-    let Ok(reactor) = Reactor::open() else { return };
+    let Some(reactor) = or_skip("a reactor", Reactor::open()) else { return };
     let (mut stream, mut peer) = idle_pair(&reactor);
     let socket = stream.plain().unwrap().descriptor();
     let mut sent = [0];
@@ -70,7 +70,7 @@ fn one_call_sends_a_reply_sleeps_and_reads_the_next_request() {
 
 #[test]
 fn a_send_that_falls_short_ends_the_sleep_and_has_its_count() {
-    let Ok(reactor) = Reactor::open() else { return };
+    let Some(reactor) = or_skip("a reactor", Reactor::open()) else { return };
     let (socket, mut peer) = UnixStream::pair().unwrap();
     let reply = vec![7; 16 << 20];
     let mut sent = [0; 2];
@@ -83,7 +83,7 @@ fn a_send_that_falls_short_ends_the_sleep_and_has_its_count() {
 
 #[test]
 fn a_connection_that_does_not_read_stops_its_client() {
-    let Ok(reactor) = Reactor::open() else { return };
+    let Some(reactor) = or_skip("a reactor", Reactor::open()) else { return };
     let (mut stream, mut peer) = idle_pair(&reactor);
     peer.set_nonblocking(true).unwrap();
     let mut written = Vec::new();
@@ -109,7 +109,7 @@ fn a_connection_that_does_not_read_stops_its_client() {
 
 #[test]
 fn more_sockets_than_buffers_are_read_and_the_buffers_come_back() {
-    let Ok(reactor) = Reactor::open() else { return };
+    let Some(reactor) = or_skip("a reactor", Reactor::open()) else { return };
     let mut pairs: Vec<_> = (0..140).map(|_| idle_pair(&reactor)).collect();
     for round in 0..4 {
         let request = |index| format!("{round} {index}").into_bytes();
@@ -134,7 +134,7 @@ fn more_sockets_than_buffers_are_read_and_the_buffers_come_back() {
 
 #[test]
 fn a_socket_that_is_dropped_while_it_waits_is_closed() {
-    let Ok(reactor) = Reactor::open() else { return };
+    let Some(reactor) = or_skip("a reactor", Reactor::open()) else { return };
     let (stream, mut peer) = idle_pair(&reactor);
     run(&reactor, Then::Poll);
     drop(stream);
@@ -147,7 +147,7 @@ fn a_socket_that_is_dropped_while_it_waits_is_closed() {
 
 #[test]
 fn another_thread_ends_the_sleep_each_time() {
-    let Ok(reactor) = Reactor::open() else { return };
+    let Some(reactor) = or_skip("a reactor", Reactor::open()) else { return };
     for _ in 0..3 {
         let waker = reactor.waker();
         let has_woken = AtomicBool::new(false);
@@ -168,7 +168,7 @@ fn another_thread_ends_the_sleep_each_time() {
 
 #[test]
 fn a_paused_task_continues_after_a_poll_and_prevents_the_sleep() {
-    let Ok(reactor) = Reactor::open() else { return };
+    let Some(reactor) = or_skip("a reactor", Reactor::open()) else { return };
     let waker = reactor.waker();
     assert!(pin!(next_round()).poll(&mut Context::from_waker(&waker)).is_pending());
     run(&reactor, Then::Return);
