@@ -1,4 +1,4 @@
-# `make` lists the steps, and docs/development.md explains them.
+# `make` lists the steps, and docs/development.md explains them. Each step has a tier in .ci/tiers.
 # Keep this file within what GNU make 3.81 knows, which is the make of a Mac.
 
 # Steps that would wait for each other's lock on target/ gain nothing from -j.
@@ -9,12 +9,14 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 
 # The programs under test. If you name others, as in `make redis-files SERVER=...`, nothing is built.
 SERVER = $(TARGET)/debug/ferrokit-server
+CORE_SERVER = $(TARGET)/debug/ferrokit-core-server
 NODE = $(TARGET)/debug/ferrokit-node
 
-# Cargo builds anew for each selection of packages and features. So the tests share one, and so do the lints.
+# Cargo builds anew for each selection of packages and features. So the steps share these three.
 FEATURES = ferrokit-engines/cli ferrokit-hybridlog/cli ferrokit-lsm/cli \
   ferrokit-server/object-store ferrokit-server/opentelemetry
-WORKSPACE = --locked --workspace --features "$(FEATURES)"
+WORKSPACE = --workspace --locked
+WITH_FEATURES = $(WORKSPACE) --features "$(FEATURES)"
 LINTED = --locked --workspace --all-features --keep-going
 LINTER = RUSTC_WORKSPACE_WRAPPER="$(CURDIR)/.cargo/clippy"
 
@@ -50,9 +52,15 @@ locks: ## adapt every Cargo.lock after a change of dependencies or of the versio
 ci: ## all that a change must pass
 	.ci/run
 
+thorough: ## all other checks, or some parts of .ci/tiers: make thorough [PARTS="redis node"]
+	.ci/run --thorough $(PARTS)
+
 ## Lints
 
-lint: format links python-lint dependencies clippy rustdoc ## all of this group
+lint: tiers format links python-lint dependencies clippy rustdoc ## all of this group
+
+tiers: ## each step is in a tier
+	scripts/check-tiers
 
 format: ## rustfmt, and one name per binding
 	cargo fmt --all --check
@@ -78,24 +86,25 @@ rustdoc: ## the documentation of all crates
 
 ## Tests in Rust
 
-build: ## the tests, examples and programs, with the optional features
+build: ## the tests, examples and programs
 	cargo test $(WORKSPACE) --no-run
 
-$(TARGET)/debug/ferrokit-server $(TARGET)/debug/ferrokit-node: build ;
+$(addprefix $(TARGET)/debug/ferrokit-,server core-server node): build ;
 
-# Otherwise the benchmark's tests would build the programs again, without the optional features.
-test test-thorough: export FERROKIT_SERVER = $(abspath $(SERVER))
-test test-thorough: export FERROKIT_NODE = $(abspath $(NODE))
+test: ## the README's test command: default features, few seeds and crash points
+	cargo test --workspace --locked
 
-test: ## all tests, with few seeds and crash points
-	cargo test $(WORKSPACE) --no-fail-fast
+# Its programs take the place of those of `build`, until that step runs again.
+build-features: ## as build, with the optional features
+	cargo test $(WITH_FEATURES) --no-run
+
+# Without the variables, the benchmark's tests would put the programs of `build` back.
+test-features: ## all tests, with the optional features
+	FERROKIT_SERVER=$(abspath $(SERVER)) FERROKIT_NODE=$(abspath $(NODE)) \
+	  cargo test $(WITH_FEATURES) --no-fail-fast
 
 test-thorough: ## all tests, with more seeds, rounds and crash points
 	FERROKIT_THOROUGH=1 PROPTEST_CASES=256 cargo test $(WORKSPACE) --tests --no-fail-fast
-
-test-scenarios: ## of those, the tests whose quick run leaves out kinds of faults or commands
-	FERROKIT_THOROUGH=1 cargo test $(WORKSPACE) --lib --test suite --no-fail-fast -- \
-	  simulation::faults_in_ killed_and_paused cost::
 
 # --doc overrides `doctest = false`, so it also finds the first example of such a crate.
 test-docs: ## the examples in the documentation
@@ -158,6 +167,9 @@ miri: ## Miri on the unsafe code
 
 redis-suite: $(SERVER) ## Redis' own tests, on hybridlog
 	scripts/redis-suite --server $(SERVER) --jobs 4 --engine hybridlog
+
+redis-suite-core: $(CORE_SERVER) ## the same against the server without modules and features
+	scripts/redis-suite --server $(CORE_SERVER) --jobs 4 --engine hybridlog
 
 redis-suite-engines: $(SERVER) ## the quicker of those tests, on memory, lsm and dash
 	scripts/redis-suite --server $(SERVER) --jobs 4 --quick --engine memory
@@ -248,28 +260,28 @@ node-partitions: ## transactions while the network is partitioned
 packaging: $(SERVER) $(NODE) ## the Debian packages, the Helm chart and the alert rules (as root)
 	scripts/check-packaging --server $(SERVER) --node $(NODE)
 
-packaging-tools: ## only install the tools for that
-	scripts/check-packaging --tools
-
-## Before a release (not in CI)
+## Compatibility, further clients and long checks
 
 macos: ## the library, the server and the node compile for a Mac
 	scripts/check-macos
-
-test-default: ## the README's test command, whose server must refuse the options of absent features
-	cargo test --locked --workspace --no-fail-fast
 
 own-features: ## as lean and nested, but each crate gets only the features that it asks for
 	cargo check $(LEAN) -p ferrokit-server
 	scripts/check-nested
 
-api: ## no public item of the last release is missing
+script-tests: ## the tests of check-api, check-tiers and .ci/run
+	python3 -m unittest discover --start-directory scripts/tests
+
+api: ## no public item of the last release is missing, and no closed type has grown
 	scripts/check-api
 
 installation: ## install from packages and from git outside the checkout, and run
 	scripts/check-install
 
-operator-on-pods: $(SERVER) $(NODE) operator-build ## the operator on a local Kubernetes, with kills (as root)
+# Its archives are in S3, so the server needs the feature object-store.
+FEATURES_BUILD = $(if $(filter file,$(origin SERVER) $(origin NODE)),build-features)
+
+operator-on-pods: $(FEATURES_BUILD) operator-build ## the operator on a local Kubernetes, with kills (as root)
 	scripts/operator-on-pods --operator $(OPERATOR) --server $(SERVER) --node $(NODE)
 
 chart-on-pods: $(SERVER) ## the Helm chart in a local Kubernetes (as root; a gigabyte)
@@ -299,9 +311,12 @@ all-cluster-clients: $(SERVER) ## redis-py, ioredis and BullMQ on a cluster
 	scripts/redis-cluster-clients --server $(SERVER)
 
 node-upgrade: $(NODE) ## a rolling upgrade under load: make node-upgrade OLD_NODE=path
-	$(if $(OLD_NODE),,$(error Name the released program, as in `make node-upgrade OLD_NODE=path`))
+ifdef OLD_NODE
 	PYTHONPATH=frontends/python/src "$$(scripts/python-tools)" \
 	  scripts/node-upgrade --old $(OLD_NODE) --new $(NODE)
+else
+	@echo "SKIPPED: the node's rolling upgrade; it needs the released program in OLD_NODE"
+endif
 
 planted-faults: ## the node's simulation finds each fault that is put in
 	cargo test $(WORKSPACE) --lib -- --ignored is_found
@@ -312,6 +327,9 @@ regions-planted: ## the scenarios of regions find each fault that is put in (as 
 
 slowdown: ## whether the benchmark notices a slower engine (on an idle machine)
 	cargo bench --locked -p ferrokit-bench --bench slowdown
+
+fuzz-sample: ## each fuzz target for 15 seconds
+	scripts/fuzz 15
 
 fuzz: ## each fuzz target for ten minutes
 	scripts/fuzz

@@ -1,55 +1,72 @@
 # How .ci/run runs and times the steps of the Makefile.
+# One step runs at a time, since many have short timeouts, in foreign tests or between servers.
 
 logs=${CARGO_TARGET_DIR:-target}/ci
-mkdir -p "$logs"
-times=$(mktemp "$logs/times.XXXXXX")
-make=(make --no-print-directory)
-declare -A lanes=()
+# The later steps of a tier use what these have built.
+builds=" clippy build build-features operator-build "
+table=()
+failures=0
+skips=0
 
-# Runs steps one after the other. It goes on after a failure, so that one run shows them all.
-run() { # STEP...
-  local step outcome seconds TIMEFORMAT='%0R %0U %0S'
-  for step; do
-    printf '\n== %s (%d s so far)\n' "$step" "$SECONDS"
-    outcome=ok
-    # The step's output goes by descriptor 3, so only that of `time` is captured.
-    seconds=$({ time "${make[@]}" "$step" >&3 2>&3 3>&-; } 2>&1) || outcome=FAILED
-    read -r wall user system <<<"$seconds"
-    printf '%-22s %-6s %5d s wall %5d s CPU\n' "$step" "$outcome" "$wall" $((user + system)) | tee -a "$times"
-  done 3>&1
+steps_of() { # TIER
+  awk -v tier="$1" '$1 == tier { $1 = ""; print }' .ci/tiers
 }
 
-stop_if_failed() {
-  if grep -q FAILED "$times"; then exit 1; fi
+thorough_parts() {
+  awk 'sub(/^thorough\//, "") && !seen[$1]++ { print $1 }' .ci/tiers
 }
 
-# Runs steps in the background. With job control they get a process group, which `finish` can end.
-start_lane() { # NAME NICENESS STEP...
-  set -m
+# It goes on after a failure, so that one run shows them all. Only a failed build ends the tier.
+run_tier() { # TIER
+  local step broken="" built=() start=$SECONDS
+  for step in $(steps_of "$1"); do
+    if [[ -n $broken ]]; then
+      table+=("$(printf '%-24s NOT RUN, since %s has failed' "$step" "$broken")")
+      continue
+    fi
+    run_step "$step" "${built[@]}"
+    if [[ $builds == *" $step "* ]]; then
+      built+=("--assume-old=$step")
+      [[ $outcome != FAILED ]] || broken=$step
+    fi
+  done
+  table+=("$(printf '%-33s %5d s wall' "-- $1" $((SECONDS - start)))" "")
+}
+
+# Adds the step to the table, and sets `outcome`.
+run_step() { # STEP [MAKE_OPTION...]
+  local log=$logs/$1.log seconds wall user system skipped TIMEFORMAT='%0R %0U %0S'
+  printf '\n== %s (%d s so far)\n' "$1" "$SECONDS"
+  outcome=ok
+  # The step's output goes by descriptor 3, so only that of `time` is captured.
+  { seconds=$({ time logged "$log" make --no-print-directory "$@" >&3 2>&3 3>&-; } 2>&1) || outcome=FAILED; } 3>&1
+  read -r wall user system <<<"$seconds"
+  # Rust's harness may have begun the line with the name of another test.
+  mapfile -t skipped < <(grep --text --only-matching 'SKIPPED: .*' "$log" | sort --unique)
+  skips=$((skips + ${#skipped[@]}))
+  if [[ $outcome == FAILED ]]; then
+    failures=$((failures + 1))
+  elif [[ ${#skipped[@]} != 0 ]]; then
+    outcome=skips
+  fi
+  table+=("$(printf '%-24s %-8s %5d s wall %5d s CPU' "$1" "$outcome" "$wall" $((user + system)))")
+  echo "${table[-1]}"
+  table+=("${skipped[@]/#/    }")
+}
+
+# Shows the output of a command, and keeps it. `tee` would wait for any server that a failed test leaves behind.
+logged() { # LOG COMMAND...
+  mkdir -p "$logs"
+  : >"$1"
   (
-    renice -n "$2" -p "$BASHPID" >/dev/null
-    run "${@:3}"
-  ) >"$logs/$1.log" 2>&1 </dev/null &
-  lanes[$1]=$!
-  set +m
-}
-
-# Shows the output of a lane until it ends.
-await_lane() { # NAME
-  local job=${lanes[$1]}
-  tail --lines +1 --follow --pid "$job" "$logs/$1.log"
-  unset "lanes[$1]"
-  wait "$job"
+    pid=$BASHPID
+    tail --lines +1 --follow --sleep-interval 0.1 --pid "$pid" "$1" &
+    exec "${@:2}" >>"$1" 2>&1
+  ) | cat
 }
 
 finish() {
-  local name
-  for name in "${!lanes[@]}"; do
-    kill -- "-${lanes[$name]}" 2>/dev/null || true
-    if grep -q FAILED "$logs/$name.log"; then cat "$logs/$name.log"; fi
-  done
-  printf '\n== %d s in all\n' "$SECONDS"
-  cat "$times"
-  rm "$times"
+  printf '\n== %d s in all, %d failed, %d skipped; the logs are in %s\n' "$SECONDS" "$failures" "$skips" "$logs"
+  printf '%s\n' "${table[@]}"
+  [[ $failures == 0 ]] || exit 1
 }
-trap finish EXIT

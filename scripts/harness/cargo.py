@@ -11,7 +11,7 @@ from .project import TARGET
 # By the `links` of their crates, whose build scripts only compile C. A release that is compared may have others
 # than the checkout.
 C_LIBRARIES = ["bzip2", "lua", "lz4", "numkong", "z", "zstd"]
-# CI runs these commands at the lowest priority.
+# Cargo may wait for another build's lock.
 SECONDS = 3600
 
 
