@@ -15,14 +15,14 @@ COPY . .
 RUN case "$PROGRAM" in \
       ferrokit-server) set -- --features object-store ;; \
       ferrokit-operator) set -- --manifest-path operator/Cargo.toml ;; \
-    esac && cargo build --release --locked --target-dir target -p "$PROGRAM" "$@"
+    esac && cargo build --profile dist --locked --target-dir target -p "$PROGRAM" "$@"
 
 FROM debian:bookworm-slim AS base
 ARG PROGRAM
 RUN useradd --system --home-dir /data --create-home ferrokit
 # Object storage needs the public authorities.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
-COPY --from=build /source/target/release/$PROGRAM /usr/bin/$PROGRAM
+COPY --from=build /source/target/dist/$PROGRAM /usr/bin/$PROGRAM
 USER ferrokit
 VOLUME /data
 
