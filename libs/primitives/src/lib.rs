@@ -6,10 +6,16 @@
 //! | [`units`] | sizes and times as text, such as `64MiB` |
 //! | [`calendar`] | dates, and days since 1970 |
 //! | [`pace`] | pauses in long loops of async code |
+//! | [`sort`], [`compiled_once`] | sorts and futures whose code is compiled once |
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 pub mod calendar;
 pub mod leb128;
 pub mod pace;
+pub mod sort;
 pub mod units;
+#[expect(unsafe_code, reason = "a wrapper of a future pins and drops it in place")]
+mod unsafe_pin;
+
+pub use unsafe_pin::{CompiledOnce, compiled_once};
