@@ -11,6 +11,7 @@
 //! - It runs no command outside the write before the end. That would also wait for its own claim.
 
 use ferrokit_engine::{CommitTicket, KeyspaceId};
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::{Refusal, Result};
 use smallvec::SmallVec;
 
@@ -99,23 +100,26 @@ impl CombinedWrite {
 impl<'c> Collection<'c> {
     /// Opens a collection for changes, as a part of `combined` if the key exists.
     #[inline]
-    pub(super) async fn combine(
+    pub(super) fn combine(
         db: Db<'c>,
         key: &'c [u8],
         kind: Kind,
         combined: &'c mut CombinedWrite,
-    ) -> Result<Self> {
-        let Some(open) = &combined.open else {
-            return Box::pin(Self::begin_combined(db, key, kind, combined)).await;
-        };
-        if !open.claim.name().is(db.keyspace, key) {
-            return Err(Refusal::text("ERR the combined write is of another key"));
-        }
-        db.touch_hashed(open.claim.name().hash);
-        if open.kind != kind {
-            return Err(Refusal::WRONG_TYPE);
-        }
-        Self::resume(db, key, kind, combined).ok_or(Refusal::text("ERR the collection is in use"))
+    ) -> impl Future<Output = Result<Self>> {
+        compiled_once(async move {
+            let Some(open) = &combined.open else {
+                return Box::pin(Self::begin_combined(db, key, kind, combined)).await;
+            };
+            if !open.claim.name().is(db.keyspace, key) {
+                return Err(Refusal::text("ERR the combined write is of another key"));
+            }
+            db.touch_hashed(open.claim.name().hash);
+            if open.kind != kind {
+                return Err(Refusal::WRONG_TYPE);
+            }
+            Self::resume(db, key, kind, combined)
+                .ok_or(Refusal::text("ERR the collection is in use"))
+        })
     }
 
     async fn begin_combined(

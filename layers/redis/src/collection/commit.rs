@@ -7,6 +7,7 @@ use ferrokit_engine::{
     Edit, EditBatch, Error, ErrorKind, KeyspaceId, Parts, UnixMillis, Update, WriteOptions,
     Written, shrinking,
 };
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 
 use super::Collection;
@@ -85,15 +86,17 @@ impl Collection<'_> {
     ///
     /// # Errors
     /// The engine's errors.
-    pub(crate) async fn commit(&mut self) -> Result<()> {
-        self.end_command();
-        self.check_mergeable()?;
-        if self.defer_commit() {
-            return Ok(());
-        }
-        let committed = self.commit_now().await;
-        self.end_combined(&committed);
-        committed
+    pub(crate) fn commit(&mut self) -> impl Future<Output = Result<()>> {
+        compiled_once(async move {
+            self.end_command();
+            self.check_mergeable()?;
+            if self.defer_commit() {
+                return Ok(());
+            }
+            let committed = self.commit_now().await;
+            self.end_combined(&committed);
+            committed
+        })
     }
 
     pub(super) async fn commit_now(&mut self) -> Result<()> {

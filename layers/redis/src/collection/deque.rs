@@ -6,6 +6,7 @@
 
 use std::ops::{ControlFlow, Range};
 
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 
 use super::Collection;
@@ -108,68 +109,75 @@ impl Deque {
     }
 
     /// As [`Tree::visit_starts`].
-    pub(crate) async fn visit_starts(
+    pub(crate) fn visit_starts(
         collection: &mut Collection<'_>,
         ranks: Range<usize>,
         from: End,
         needed_bytes: usize,
         visit: &mut Visit<'_>,
-    ) -> Result<bool> {
-        let mut parts = parts(collection, ranks);
-        if from == End::Back {
-            parts.reverse();
-        }
-        for (part, ranks) in parts {
-            if !ranks.is_empty()
-                && !part.visit_starts(collection, ranks, from, needed_bytes, visit).await?
-            {
-                return Ok(false);
+    ) -> impl Future<Output = Result<bool>> {
+        compiled_once(async move {
+            let mut parts = parts(collection, ranks);
+            if from == End::Back {
+                parts.reverse();
             }
-        }
-        Ok(true)
+            for (part, ranks) in parts {
+                if !ranks.is_empty()
+                    && !part.visit_starts(collection, ranks, from, needed_bytes, visit).await?
+                {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        })
     }
 
     /// As [`Tree::remove_range`].
-    pub(crate) async fn remove_range(
+    pub(crate) fn remove_range(
         collection: &mut Collection<'_>,
         ranks: Range<usize>,
-    ) -> Result<()> {
-        for (part, ranks) in parts(collection, ranks) {
-            if !ranks.is_empty() {
-                part.remove_range(collection, ranks).await?;
+    ) -> impl Future<Output = Result<()>> {
+        compiled_once(async move {
+            for (part, ranks) in parts(collection, ranks) {
+                if !ranks.is_empty() {
+                    part.remove_range(collection, ranks).await?;
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Adds an element. One with a key must go to the back, and have the highest key.
-    pub(crate) async fn push(
+    pub(crate) fn push(
         collection: &mut Collection<'_>,
         end: End,
         element: Element<'_>,
-    ) -> Result<()> {
-        let encoded = element.encode();
-        let buffer = *end.buffer().section(collection);
-        let is_buffered = encoded.len() <= SHORT_BYTES_MAX && MIDDLE.section(collection).shape > 0;
-        if !is_buffered && buffer.count > 0 {
-            Box::pin(spill(collection, end, buffer.count)).await?;
-        } else if is_full(&buffer) {
-            // Some stay, so that a pop that follows does not fetch the others back.
-            Box::pin(spill(collection, end, buffer.count * 7 / 8)).await?;
-        }
-        if !is_buffered {
-            return MIDDLE
-                .insert(collection, end.ranks(0, MIDDLE.len(collection)).start, &encoded, 1)
-                .await;
-        }
-        splice_buffer(
-            collection,
-            end,
-            end.ranks(0, end.buffer().section(collection).len),
-            &encoded,
-            1,
-        );
-        Ok(())
+    ) -> impl Future<Output = Result<()>> {
+        compiled_once(async move {
+            let encoded = element.encode();
+            let buffer = *end.buffer().section(collection);
+            let is_buffered =
+                encoded.len() <= SHORT_BYTES_MAX && MIDDLE.section(collection).shape > 0;
+            if !is_buffered && buffer.count > 0 {
+                Box::pin(spill(collection, end, buffer.count)).await?;
+            } else if is_full(&buffer) {
+                // Some stay, so that a pop that follows does not fetch the others back.
+                Box::pin(spill(collection, end, buffer.count * 7 / 8)).await?;
+            }
+            if !is_buffered {
+                return MIDDLE
+                    .insert(collection, end.ranks(0, MIDDLE.len(collection)).start, &encoded, 1)
+                    .await;
+            }
+            splice_buffer(
+                collection,
+                end,
+                end.ranks(0, end.buffer().section(collection).len),
+                &encoded,
+                1,
+            );
+            Ok(())
+        })
     }
 
     /// Inserts an element without a key before a rank.
@@ -194,41 +202,44 @@ impl Deque {
     }
 
     /// Visits and removes up to `count` elements without keys. Returns how many there were.
-    pub(crate) async fn pop(
+    pub(crate) fn pop(
         collection: &mut Collection<'_>,
         end: End,
         count: usize,
         visit: &mut (dyn FnMut(&[u8]) + Send),
-    ) -> Result<usize> {
-        let mut buffered = elements(collection.draft.bytes(Place::Section(end.buffer().0)));
-        if count == 1
-            && let Some((range, outermost)) =
-                if end == End::Front { buffered.next() } else { buffered.last() }
-        {
-            visit(outermost.value);
-            splice_buffer(collection, end, range, &[], -1);
-            return Ok(1);
-        }
-        if count == 1 && MIDDLE.len(collection) > 0 {
-            let len = MIDDLE.pop(collection, end, visit).await?;
-            // The neighbours of a long element are likely to be long too.
-            if len <= SHORT_BYTES_MAX && MIDDLE.section(collection).shape > 0 {
+    ) -> impl Future<Output = Result<usize>> {
+        compiled_once(async move {
+            let mut buffered = elements(collection.draft.bytes(Place::Section(end.buffer().0)));
+            if count == 1
+                && let Some((range, outermost)) =
+                    if end == End::Front { buffered.next() } else { buffered.last() }
+            {
+                visit(outermost.value);
+                splice_buffer(collection, end, range, &[], -1);
+                return Ok(1);
+            }
+            if count == 1 && MIDDLE.len(collection) > 0 {
+                let len = MIDDLE.pop(collection, end, visit).await?;
+                // The neighbours of a long element are likely to be long too.
+                if len <= SHORT_BYTES_MAX && MIDDLE.section(collection).shape > 0 {
+                    refill(collection, end).await?;
+                }
+                return Ok(1);
+            }
+            let ranks = end.ranks(count, Self::len(collection));
+            let reaches_pages = ranks.len() > end.buffer().len(collection);
+            let mut visit = |element: Element<'_>| {
+                visit(element.value);
+                ControlFlow::Continue(())
+            };
+            Self::visit(collection, ranks.clone(), end, &mut visit).await?;
+            Self::remove_range(collection, ranks.clone()).await?;
+            if reaches_pages && count < BUFFER_ELEMENTS / 4 && MIDDLE.section(collection).shape > 0
+            {
                 refill(collection, end).await?;
             }
-            return Ok(1);
-        }
-        let ranks = end.ranks(count, Self::len(collection));
-        let reaches_pages = ranks.len() > end.buffer().len(collection);
-        let mut visit = |element: Element<'_>| {
-            visit(element.value);
-            ControlFlow::Continue(())
-        };
-        Self::visit(collection, ranks.clone(), end, &mut visit).await?;
-        Self::remove_range(collection, ranks.clone()).await?;
-        if reaches_pages && count < BUFFER_ELEMENTS / 4 && MIDDLE.section(collection).shape > 0 {
-            refill(collection, end).await?;
-        }
-        Ok(ranks.len())
+            Ok(ranks.len())
+        })
     }
 }
 

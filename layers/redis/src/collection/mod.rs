@@ -44,6 +44,7 @@ use std::sync::Arc;
 
 use async_lock::RwLockReadGuard;
 use ferrokit_engine::{Entry, UnixMillis};
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 pub(crate) use self::deque::Deque;
@@ -142,65 +143,71 @@ impl<'c> Collection<'c> {
     }
 
     #[inline]
-    pub(crate) async fn lock(&mut self) {
-        if self.db.overlay.is_none() {
-            let name = KeyName::with_hash(self.hash, self.db.keyspace, self.key);
-            self.claim = Some(self.db.store.stripes().claim(Claimed::One(name)).await);
-        }
+    pub(crate) fn lock(&mut self) -> impl Future<Output = ()> {
+        compiled_once(async move {
+            if self.db.overlay.is_none() {
+                let name = KeyName::with_hash(self.hash, self.db.keyspace, self.key);
+                self.claim = Some(self.db.store.stripes().claim(Claimed::One(name)).await);
+            }
+        })
     }
 
     /// Reads the head, and shares the latch of the pages that belong to it.
     #[inline]
-    async fn read_head_latched(&mut self) -> Result<()> {
-        let store = self.db.store;
-        let mut latched_id = None;
-        loop {
-            let version = store.stripes().version(self.hash);
-            self.read_head().await?;
-            let Some(id) = self.draft.header.pages() else { return Ok(()) };
-            if latched_id == Some(id) || self.db.overlay.is_some() {
-                return Ok(());
+    fn read_head_latched(&mut self) -> impl Future<Output = Result<()>> {
+        compiled_once(async move {
+            let store = self.db.store;
+            let mut latched_id = None;
+            loop {
+                let version = store.stripes().version(self.hash);
+                self.read_head().await?;
+                let Some(id) = self.draft.header.pages() else { return Ok(()) };
+                if latched_id == Some(id) || self.db.overlay.is_some() {
+                    return Ok(());
+                }
+                self.latch = None;
+                self.latch = Some(store.paging().share(id).await);
+                latched_id = Some(id);
+                // After a write since the head was read, the pages may belong to a later head.
+                if version.is_some() && store.stripes().version(self.hash) == version {
+                    return Ok(());
+                }
             }
-            self.latch = None;
-            self.latch = Some(store.paging().share(id).await);
-            latched_id = Some(id);
-            // After a write since the head was read, the pages may belong to a later head.
-            if version.is_some() && store.stripes().version(self.hash) == version {
-                return Ok(());
-            }
-        }
+        })
     }
 
-    async fn read_head(&mut self) -> Result<()> {
-        let head = &mut self.draft.head;
-        let mut is_of_kind = false;
-        self.expire_at = None;
-        let mut visit = |entry: Entry<'_>| {
-            is_of_kind = self.kind.strip_from(entry.value).is_some();
-            if is_of_kind {
-                head.reset(entry.value, Change::None);
-                self.expire_at = entry.expire_at;
+    fn read_head(&mut self) -> impl Future<Output = Result<()>> {
+        compiled_once(async move {
+            let head = &mut self.draft.head;
+            let mut is_of_kind = false;
+            self.expire_at = None;
+            let mut visit = |entry: Entry<'_>| {
+                is_of_kind = self.kind.strip_from(entry.value).is_some();
+                if is_of_kind {
+                    head.reset(entry.value, Change::None);
+                    self.expire_at = entry.expire_at;
+                }
+            };
+            self.exists = self.db.peek_entry(self.key, &mut visit).await?;
+            if !self.exists {
+                self.clear_head();
+                return Ok(());
             }
-        };
-        self.exists = self.db.peek_entry(self.key, &mut visit).await?;
-        if !self.exists {
-            self.clear_head();
-            return Ok(());
-        }
-        self.db.touch_hashed(self.hash);
-        if !is_of_kind {
-            return Err(Refusal::WRONG_TYPE);
-        }
-        let mut contents = self.kind.strip_from(&self.draft.head.bytes).unwrap_or_default();
-        let header = Header::take(&mut contents).ok_or_else(|| self.damaged())?;
-        if header.contents_len() != contents.len() {
-            return Err(self.damaged());
-        }
-        self.draft.header_len = self.draft.head.bytes.len() - contents.len();
-        self.draft.size_before = Size::of(&header, self.kind);
-        self.draft.header = header;
-        self.take_resident();
-        Ok(())
+            self.db.touch_hashed(self.hash);
+            if !is_of_kind {
+                return Err(Refusal::WRONG_TYPE);
+            }
+            let mut contents = self.kind.strip_from(&self.draft.head.bytes).unwrap_or_default();
+            let header = Header::take(&mut contents).ok_or_else(|| self.damaged())?;
+            if header.contents_len() != contents.len() {
+                return Err(self.damaged());
+            }
+            self.draft.header_len = self.draft.head.bytes.len() - contents.len();
+            self.draft.size_before = Size::of(&header, self.kind);
+            self.draft.header = header;
+            self.take_resident();
+            Ok(())
+        })
     }
 
     fn clear_head(&mut self) {

@@ -1,6 +1,7 @@
 //! Opens the value of a key as a [`Collection`].
 
 use ferrokit_engine::{Entry, Parts};
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::{Refusal, RefusalKind, Result, unless_damaged};
 
 use super::Collection;
@@ -60,28 +61,37 @@ impl Db<'_> {
     ///
     /// # Errors
     /// A type that this version does not know; the engine's errors.
-    pub(crate) async fn peek_any<'c>(&'c mut self, key: &'c [u8]) -> Result<Option<Peeked<'c>>> {
-        let mut collection = Collection::new(self.at(self.keyspace), key, Type::String.into());
-        collection.db.set_touching(false);
-        loop {
-            let mut kind = None;
-            let mut string = None;
-            let mut visit = |entry: Entry<'_>| {
-                kind = Kind::split(entry.value).map(|(kind, _)| kind);
-                string = Value::decode(entry.value).as_string().map(<[u8]>::to_vec);
-            };
-            if !collection.db.peek(key, &mut visit).await? || string.is_some() {
-                return Ok(string.map(Peeked::String));
+    pub(crate) fn peek_any<'c>(
+        &'c mut self,
+        key: &'c [u8],
+    ) -> impl Future<Output = Result<Option<Peeked<'c>>>> {
+        compiled_once(async move {
+            let mut collection = Collection::new(self.at(self.keyspace), key, Type::String.into());
+            collection.db.set_touching(false);
+            loop {
+                let mut kind = None;
+                let mut string = None;
+                let mut visit = |entry: Entry<'_>| {
+                    kind = Kind::split(entry.value).map(|(kind, _)| kind);
+                    string = Value::decode(entry.value).as_string().map(<[u8]>::to_vec);
+                };
+                if !collection.db.peek(key, &mut visit).await? || string.is_some() {
+                    return Ok(string.map(Peeked::String));
+                }
+                collection.kind = kind.ok_or(UNKNOWN_TYPE)?;
+                match collection.read_head_latched().await {
+                    Ok(()) => {
+                        return Ok(collection.exists.then_some(Peeked::Collection(collection)));
+                    }
+                    // Another client has replaced the value since its type was read.
+                    Err(refusal) if refusal.kind() == RefusalKind::WrongType => {
+                        collection.latch = None
+                    }
+                    Err(refusal) => return Err(refusal),
+                }
+                collection.db.store.pause().await;
             }
-            collection.kind = kind.ok_or(UNKNOWN_TYPE)?;
-            match collection.read_head_latched().await {
-                Ok(()) => return Ok(collection.exists.then_some(Peeked::Collection(collection))),
-                // Another client has replaced the value since its type was read.
-                Err(refusal) if refusal.kind() == RefusalKind::WrongType => collection.latch = None,
-                Err(refusal) => return Err(refusal),
-            }
-            collection.db.store.pause().await;
-        }
+        })
     }
 
     /// Reads only the header of a collection, which is empty if the key is absent. Counts a hit or a

@@ -1,6 +1,7 @@
 //! How a collection reads, allocates and frees its [pages](crate::layout::pages).
 
 use ferrokit_engine::{Entry, Error, ErrorKind, Parts, ReadOptions, Span};
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::Collection;
@@ -25,36 +26,38 @@ pub(super) fn damaged(key: &[u8]) -> Refusal {
 
 impl Collection<'_> {
     /// Reads a page into the draft, unless it is there.
-    pub(crate) async fn load(&mut self, number: PageNumber) -> Result<Place> {
-        if let Some(index) = self.draft.index_of(number) {
-            return Ok(Place::Page(index));
-        }
-        if let Some(place) = self.draft.take_resident(number) {
-            return Ok(place);
-        }
-        if self.snapshot.is_some() {
-            return self.load_from_snapshot(number).await;
-        }
-        let key = number.key(self.draft.header.id);
-        let draft = &mut *self.draft;
-        let mut place = None;
-        let mut keep = |bytes: &[u8]| {
-            note_bytes(bytes.len());
-            place = Some(draft.set_page(number, bytes, Change::None));
-        };
-        match self.db.overlay.as_deref().and_then(|overlay| overlay.get(PAGES, &key)) {
-            Some(pending) => pending.value.as_deref().into_iter().for_each(keep),
-            None => {
-                let mut visit = |entry: Entry<'_>| keep(entry.value);
-                let source = self.db.base.unwrap_or(&**self.db.store.engine());
-                let read = source.get_with(PAGES, &key, &ReadOptions::APPLIED, &mut visit);
-                if !read.is_ready() {
-                    self.db.store.note_cold_page(self.hash);
-                }
-                self.db.tally.join(read.await?.ticket);
+    pub(crate) fn load(&mut self, number: PageNumber) -> impl Future<Output = Result<Place>> {
+        compiled_once(async move {
+            if let Some(index) = self.draft.index_of(number) {
+                return Ok(Place::Page(index));
             }
-        }
-        place.ok_or_else(|| self.damaged())
+            if let Some(place) = self.draft.take_resident(number) {
+                return Ok(place);
+            }
+            if self.snapshot.is_some() {
+                return self.load_from_snapshot(number).await;
+            }
+            let key = number.key(self.draft.header.id);
+            let draft = &mut *self.draft;
+            let mut place = None;
+            let mut keep = |bytes: &[u8]| {
+                note_bytes(bytes.len());
+                place = Some(draft.set_page(number, bytes, Change::None));
+            };
+            match self.db.overlay.as_deref().and_then(|overlay| overlay.get(PAGES, &key)) {
+                Some(pending) => pending.value.as_deref().into_iter().for_each(keep),
+                None => {
+                    let mut visit = |entry: Entry<'_>| keep(entry.value);
+                    let source = self.db.base.unwrap_or(&**self.db.store.engine());
+                    let read = source.get_with(PAGES, &key, &ReadOptions::APPLIED, &mut visit);
+                    if !read.is_ready() {
+                        self.db.store.note_cold_page(self.hash);
+                    }
+                    self.db.tally.join(read.await?.ticket);
+                }
+            }
+            place.ok_or_else(|| self.damaged())
+        })
     }
 
     /// Like [`load`](Self::load), but if a page is longer than `bytes_max`, returns so many bytes of
@@ -106,23 +109,25 @@ impl Collection<'_> {
     }
 
     /// Stores bytes in a node that is free or new, and returns its number.
-    pub(super) async fn allocate(&mut self, bytes: &[u8]) -> Result<u32> {
-        self.begin_paging().await?;
-        self.draft.allocations += 1;
-        let node = match self.draft.header.first_free.checked_sub(1) {
-            Some(node) => {
-                let link = self.load(PageNumber(PageKind::Node, node)).await?;
-                self.draft.header.first_free = self.node_in(self.draft.bytes(link))?;
-                node
-            }
-            None => {
-                let node = self.draft.header.nodes;
-                self.draft.header.nodes = node.checked_add(1).ok_or(Self::TOO_LARGE)?;
-                node
-            }
-        };
-        self.draft.set_page(PageNumber(PageKind::Node, node), bytes, Change::Replaced);
-        Ok(node)
+    pub(super) fn allocate(&mut self, bytes: &[u8]) -> impl Future<Output = Result<u32>> {
+        compiled_once(async move {
+            self.begin_paging().await?;
+            self.draft.allocations += 1;
+            let node = match self.draft.header.first_free.checked_sub(1) {
+                Some(node) => {
+                    let link = self.load(PageNumber(PageKind::Node, node)).await?;
+                    self.draft.header.first_free = self.node_in(self.draft.bytes(link))?;
+                    node
+                }
+                None => {
+                    let node = self.draft.header.nodes;
+                    self.draft.header.nodes = node.checked_add(1).ok_or(Self::TOO_LARGE)?;
+                    node
+                }
+            };
+            self.draft.set_page(PageNumber(PageKind::Node, node), bytes, Change::Replaced);
+            Ok(node)
+        })
     }
 
     /// Shrinks a node to a link of the list of free nodes.

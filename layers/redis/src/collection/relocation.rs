@@ -10,6 +10,7 @@
 use std::cmp::Reverse;
 
 use ferrokit_engine::{Entry, ErrorKind, WriteBatch};
+use ferrokit_primitives::sort;
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::Collection;
@@ -140,7 +141,7 @@ impl Collection<'_> {
         let id = self.draft.header.id;
         let mut pages: Vec<_> = self.draft.changed_pages().collect();
         // In this order a crash leaves no gap in the numbers, which would hide orphans.
-        pages.sort_unstable_by_key(|(number, page)| match page.change {
+        sort::by_key(&mut pages, |(number, page)| match page.change {
             Change::Removed => (Some(Reverse(number.1)), 0),
             _ => (None, number.1),
         });

@@ -13,6 +13,7 @@
 use std::cmp::Ordering;
 use std::ops::{ControlFlow, Range};
 
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::{Refusal, Result};
 use ferrokit_protocol::score::push_score;
 use smallvec::SmallVec;
@@ -47,22 +48,27 @@ pub(crate) fn is_large(set: &Collection<'_>) -> bool {
     set.encoding() == Encoding::Large
 }
 
-pub(crate) async fn score_of(set: &mut Collection<'_>, member: &[u8]) -> Result<Option<f64>> {
-    if is_large(set) {
-        let Some(score) = SCORES.get(set, member).await?.map(unpack) else { return Ok(None) };
-        let is_member = !set.has_detached() || Box::pin(rank(set, member, score)).await?.1;
-        return Ok(is_member.then_some(score));
-    }
-    let mut found = None;
-    let mut compare = |element: Element<'_>| match decode(element) {
-        Some((other, score)) if other.last() == member.last() && other == member => {
-            found = Some(score);
-            ControlFlow::Break(())
+pub(crate) fn score_of(
+    set: &mut Collection<'_>,
+    member: &[u8],
+) -> impl Future<Output = Result<Option<f64>>> {
+    compiled_once(async move {
+        if is_large(set) {
+            let Some(score) = SCORES.get(set, member).await?.map(unpack) else { return Ok(None) };
+            let is_member = !set.has_detached() || Box::pin(rank(set, member, score)).await?.1;
+            return Ok(is_member.then_some(score));
         }
-        _ => ControlFlow::Continue(()),
-    };
-    ORDER.visit(set, 0..usize::MAX, End::Front, &mut compare).await?;
-    Ok(found)
+        let mut found = None;
+        let mut compare = |element: Element<'_>| match decode(element) {
+            Some((other, score)) if other.last() == member.last() && other == member => {
+                found = Some(score);
+                ControlFlow::Break(())
+            }
+            _ => ControlFlow::Continue(()),
+        };
+        ORDER.visit(set, 0..usize::MAX, End::Front, &mut compare).await?;
+        Ok(found)
+    })
 }
 
 /// Returns how many members come before this one, and whether the set has it with this score.
@@ -86,20 +92,22 @@ pub(crate) async fn count_up_to(set: &mut Collection<'_>, score: f64) -> Result<
 
 /// Visits the members with these ranks, beginning at one end. Returns `false` if the visitor has
 /// ended the visit.
-pub(crate) async fn visit_while(
+pub(crate) fn visit_while(
     set: &mut Collection<'_>,
     ranks: Range<usize>,
     from: End,
     visit: &mut VisitScored<'_, ControlFlow<()>>,
-) -> Result<bool> {
-    let mut is_damaged = false;
-    let mut pass_on = |element: Element<'_>| {
-        let decoded = decode(element);
-        is_damaged = decoded.is_none();
-        decoded.map_or(ControlFlow::Break(()), |(member, score)| visit(member, score))
-    };
-    let is_complete = ORDER.visit(set, ranks, from, &mut pass_on).await?;
-    if is_damaged { Err(set.damaged()) } else { Ok(is_complete) }
+) -> impl Future<Output = Result<bool>> {
+    compiled_once(async move {
+        let mut is_damaged = false;
+        let mut pass_on = |element: Element<'_>| {
+            let decoded = decode(element);
+            is_damaged = decoded.is_none();
+            decoded.map_or(ControlFlow::Break(()), |(member, score)| visit(member, score))
+        };
+        let is_complete = ORDER.visit(set, ranks, from, &mut pass_on).await?;
+        if is_damaged { Err(set.damaged()) } else { Ok(is_complete) }
+    })
 }
 
 /// Visits the members with these ranks, beginning at one end.

@@ -4,6 +4,7 @@
 //! reclaimer deletes once the key is no longer locked.
 
 use ferrokit_engine::EditBatch;
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 
 use super::Collection;
@@ -43,12 +44,14 @@ impl<'c> Collection<'c> {
     }
 
     /// Moves the changed pages of a new collection to the engine, if it has grown too large to hold.
-    pub(crate) async fn write_ahead(&mut self) -> Result<()> {
-        let bytes = self.draft.header.paged_bytes();
-        match self.may_write_ahead() && self.db.store.bytes_to_hold(bytes) < bytes {
-            true => self.move_pages_to_engine().await,
-            false => Ok(()),
-        }
+    pub(crate) fn write_ahead(&mut self) -> impl Future<Output = Result<()>> {
+        compiled_once(async move {
+            let bytes = self.draft.header.paged_bytes();
+            match self.may_write_ahead() && self.db.store.bytes_to_hold(bytes) < bytes {
+                true => self.move_pages_to_engine().await,
+                false => Ok(()),
+            }
+        })
     }
 
     /// The commit would copy all pages of a new collection without a pause.

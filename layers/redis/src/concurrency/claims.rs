@@ -14,6 +14,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 
 use ferrokit_engine::KeyspaceId;
+use ferrokit_primitives::compiled_once;
 
 use super::key_name::KeyName;
 use super::named_locks::{ClaimId, Obstacle, Part, Patience};
@@ -106,33 +107,36 @@ impl Drop for OwnedClaim {
 
 impl Stripes {
     /// Locks keys. Waits until no other claim holds one of them and their writes have ended.
-    pub(crate) async fn claim(&self, keys: Claimed) -> Claim<'_> {
-        let mut claim =
-            Claim { all: self, id: UNANNOUNCED, keys, is_held: false, is_wanting: false };
-        let mut turns_left = TURNS_GIVEN;
-        let mut waits = 0;
-        let is_quiet = loop {
-            let patience = if turns_left > 0 { Patience::GivesWay } else { Patience::GoesAhead };
-            match claim.try_take(patience) {
-                Ok(is_quiet) => break is_quiet,
-                Err((_, Obstacle::Wanted)) => {
-                    turns_left -= 1;
-                    give_way().await;
-                }
-                Err((index, Obstacle::Held)) => {
-                    if waits >= WAITS_UNANNOUNCED {
-                        claim.want();
+    pub(crate) fn claim(&self, keys: Claimed) -> impl Future<Output = Claim<'_>> {
+        compiled_once(async move {
+            let mut claim =
+                Claim { all: self, id: UNANNOUNCED, keys, is_held: false, is_wanting: false };
+            let mut turns_left = TURNS_GIVEN;
+            let mut waits = 0;
+            let is_quiet = loop {
+                let patience =
+                    if turns_left > 0 { Patience::GivesWay } else { Patience::GoesAhead };
+                match claim.try_take(patience) {
+                    Ok(is_quiet) => break is_quiet,
+                    Err((_, Obstacle::Wanted)) => {
+                        turns_left -= 1;
+                        give_way().await;
                     }
-                    waits += 1;
-                    claim.released(index).await;
+                    Err((index, Obstacle::Held)) => {
+                        if waits >= WAITS_UNANNOUNCED {
+                            claim.want();
+                        }
+                        waits += 1;
+                        claim.released(index).await;
+                    }
                 }
+            };
+            claim.stop_wanting();
+            if !is_quiet {
+                claim.quiet().await;
             }
-        };
-        claim.stop_wanting();
-        if !is_quiet {
-            claim.quiet().await;
-        }
-        claim
+            claim
+        })
     }
 
     /// Locks keys if no other claim holds one of them.

@@ -15,5 +15,6 @@ use ferrokit_protocol::refusal::Result;
 /// The future of an operation that is rare, recursive, or behind a trait object.
 ///
 /// Every crate that awaits an `async fn` compiles its body again, with all that it awaits. A function
-/// that returns this type is compiled once.
+/// that returns this type is compiled once. Frequent operations use
+/// [`compiled_once`](ferrokit_primitives::compiled_once), which does not allocate.
 pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;

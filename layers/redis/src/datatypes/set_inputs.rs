@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use ferrokit_primitives::sort;
 use ferrokit_protocol::refusal::Result;
 
 use super::sets::SetOperation;
@@ -68,7 +69,7 @@ impl<'a> SetInputs<'a> {
         let is_union = combination.operation == SetOperation::Union;
         // Sums are rounded as in Redis only if their terms have the same order.
         if combination.operation == SetOperation::Intersection || is_union && kind != Type::Set {
-            inputs.sort_by_key(|input| input.len);
+            sort::by_key(&mut inputs, |input| input.len);
         }
         let sources = inputs.iter().take(if is_union { usize::MAX } else { 1 });
         let result_bytes = sources.map(|input| input.bytes).sum();

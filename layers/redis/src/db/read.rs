@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ferrokit_engine::{Entry, Parts, ReadOptions, Span, UnixMillis};
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
@@ -226,42 +227,44 @@ impl Db<'_> {
     }
 
     #[inline]
-    pub(crate) async fn peek_stored(
+    pub(crate) fn peek_stored(
         &mut self,
         key: &[u8],
         spans: &[Span],
         visit: &mut VisitParts<'_>,
-    ) -> Result<bool> {
-        if self.store.is_too_long(key) {
-            return Ok(false);
-        }
-        let store = self.store;
-        let place = self.place();
-        loop {
-            let start = store.swap_seqlock().begin_read();
-            let mut is_visited = false;
-            let mut if_valid = |parts: Parts<'_>| {
-                if start.is_valid() {
-                    is_visited = true;
-                    visit(parts);
-                }
-            };
-            let options = ReadOptions::APPLIED;
-            let mut of_whole;
-            let read = if spans == [Span::ALL] {
-                // An engine does less for a whole value than for a span that covers it.
-                of_whole = |entry: Entry<'_>| if_valid(Parts::of(entry, spans));
-                store.engine().get_with(place, key, &options, &mut of_whole)
-            } else {
-                store.engine().get_parts_with(place, key, spans, &options, &mut if_valid)
-            };
-            let seen = read.await?;
-            if is_visited || start.is_valid() {
-                self.tally.join(seen.ticket);
-                return Ok(seen.found > 0);
+    ) -> impl Future<Output = Result<bool>> {
+        compiled_once(async move {
+            if self.store.is_too_long(key) {
+                return Ok(false);
             }
-            Box::pin(store.swaps_done()).await;
-        }
+            let store = self.store;
+            let place = self.place();
+            loop {
+                let start = store.swap_seqlock().begin_read();
+                let mut is_visited = false;
+                let mut if_valid = |parts: Parts<'_>| {
+                    if start.is_valid() {
+                        is_visited = true;
+                        visit(parts);
+                    }
+                };
+                let options = ReadOptions::APPLIED;
+                let mut of_whole;
+                let read = if spans == [Span::ALL] {
+                    // An engine does less for a whole value than for a span that covers it.
+                    of_whole = |entry: Entry<'_>| if_valid(Parts::of(entry, spans));
+                    store.engine().get_with(place, key, &options, &mut of_whole)
+                } else {
+                    store.engine().get_parts_with(place, key, spans, &options, &mut if_valid)
+                };
+                let seen = read.await?;
+                if is_visited || start.is_valid() {
+                    self.tally.join(seen.ticket);
+                    return Ok(seen.found > 0);
+                }
+                Box::pin(store.swaps_done()).await;
+            }
+        })
     }
 
     /// The earliest time at which a key may change without a write: it expires, or a field of its

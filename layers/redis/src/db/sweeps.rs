@@ -4,6 +4,7 @@ use ferrokit_engine::{
     Direction, Entry, Error, KeyRange, KeyspaceLen, ReadOptions, ScanLimits, Scanned, SweepCursor,
     Swept, skipping_damage,
 };
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 
 use super::Db;
@@ -64,41 +65,45 @@ impl Db<'_> {
         skipping_damage(self.sweep_keys(cursor, budget, visit)).await.0
     }
 
-    pub(crate) async fn sweep_step(
+    pub(crate) fn sweep_step(
         &mut self,
         cursor: &SweepCursor,
         budget: usize,
         step: SweepStep,
         visit: &mut (dyn FnMut(&[u8], Entry<'_>) + Send),
-    ) -> Result<Swept> {
-        self.store.swaps_done().await;
-        let place = self.place();
-        let listing = match self.overlay.as_deref_mut() {
-            Some(overlay) => Some(overlay.listing(self.store, self.keyspace, self.tally).await?),
-            None => None,
-        };
-        let mut visited = 0;
-        let mut counting = |key: &[u8], entry: Entry<'_>| {
-            visited += 1;
-            visit(key, entry);
-        };
-        if let Some(listing) = listing.filter(|_| step.visits_unstored) {
-            listing.visit_unstored(&mut counting);
-        }
-        let mut overlaid = |key: &[u8], entry: Entry<'_>| match listing {
-            _ if key == MARKER => {}
-            Some(listing) => listing.visit_stored(key, entry, step, &mut counting),
-            None => counting(key, entry),
-        };
-        let engine = self.store.engine();
-        let options = ReadOptions::APPLIED;
-        let sweep = match step.needs_values {
-            true => engine.sweep(place, cursor, budget, &options, &mut overlaid),
-            false => engine.sweep_keys(place, cursor, budget, &options, &mut overlaid),
-        };
-        let swept = sweep.await?;
-        self.tally.join(swept.ticket);
-        Ok(Swept { visited, ..swept })
+    ) -> impl Future<Output = Result<Swept>> {
+        compiled_once(async move {
+            self.store.swaps_done().await;
+            let place = self.place();
+            let listing = match self.overlay.as_deref_mut() {
+                Some(overlay) => {
+                    Some(overlay.listing(self.store, self.keyspace, self.tally).await?)
+                }
+                None => None,
+            };
+            let mut visited = 0;
+            let mut counting = |key: &[u8], entry: Entry<'_>| {
+                visited += 1;
+                visit(key, entry);
+            };
+            if let Some(listing) = listing.filter(|_| step.visits_unstored) {
+                listing.visit_unstored(&mut counting);
+            }
+            let mut overlaid = |key: &[u8], entry: Entry<'_>| match listing {
+                _ if key == MARKER => {}
+                Some(listing) => listing.visit_stored(key, entry, step, &mut counting),
+                None => counting(key, entry),
+            };
+            let engine = self.store.engine();
+            let options = ReadOptions::APPLIED;
+            let sweep = match step.needs_values {
+                true => engine.sweep(place, cursor, budget, &options, &mut overlaid),
+                false => engine.sweep_keys(place, cursor, budget, &options, &mut overlaid),
+            };
+            let swept = sweep.await?;
+            self.tally.join(swept.ticket);
+            Ok(Swept { visited, ..swept })
+        })
     }
 
     /// Visits the entries of a range in their stored form, in key order or backwards, up to

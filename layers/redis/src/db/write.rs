@@ -5,6 +5,7 @@
 //! expiry. The command then sends the notifications.
 
 use ferrokit_engine::{Edit, EditValue, Entry, Parts, Span, UnixMillis, Update};
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::{Result, unless_damaged};
 
 use super::Db;
@@ -82,45 +83,48 @@ impl<'s> Db<'s> {
         Ok(())
     }
 
-    pub(super) async fn put_quietly(
+    pub(super) fn put_quietly(
         &mut self,
         key: &[u8],
         stored: &[u8],
         expire_at: Option<UnixMillis>,
         existence: Existence,
-    ) -> Result<Option<bool>> {
-        if self.store.is_too_long(key) {
-            return Err(self.store.too_long(key));
-        }
-        if self.describes_writes(key) {
-            return self.put_described(key, (stored, expire_at), existence).await;
-        }
-        note_bytes(stored.len());
-        let asks = existence == Existence::Reported;
-        // A write by any client resets the key's age.
-        let hash = KeyHash::of(self.keyspace, key);
-        self.store.note_access(hash);
-        if self.needs_page(key, stored) {
-            let existed = self.put_paged(key, (stored, expire_at)).await?;
-            return Ok(asks.then_some(existed));
-        }
-        if self.overlay.is_some() {
-            return self.put_inside(key, stored, expire_at, existence).await;
-        }
-        let mut write = self.store.stripes().write(self.keyspace, key, hash).await;
-        if self.needs_overlay(key) {
-            write.abandon();
-            return self.put_by_overlay(key, stored, expire_at, existence).await;
-        }
-        let mut options = self.write_options();
-        options.report_existed = asks;
-        let put = self.store.commit(Write::put(self.keyspace, key, stored, expire_at), &options);
-        let written = write.answer(put).await?;
-        self.tally.join(written.ticket);
-        if let Some(at) = expire_at {
-            self.note_expiry(&mut write, key, at);
-        }
-        Ok(written.existed)
+    ) -> impl Future<Output = Result<Option<bool>>> {
+        compiled_once(async move {
+            if self.store.is_too_long(key) {
+                return Err(self.store.too_long(key));
+            }
+            if self.describes_writes(key) {
+                return self.put_described(key, (stored, expire_at), existence).await;
+            }
+            note_bytes(stored.len());
+            let asks = existence == Existence::Reported;
+            // A write by any client resets the key's age.
+            let hash = KeyHash::of(self.keyspace, key);
+            self.store.note_access(hash);
+            if self.needs_page(key, stored) {
+                let existed = self.put_paged(key, (stored, expire_at)).await?;
+                return Ok(asks.then_some(existed));
+            }
+            if self.overlay.is_some() {
+                return self.put_inside(key, stored, expire_at, existence).await;
+            }
+            let mut write = self.store.stripes().write(self.keyspace, key, hash).await;
+            if self.needs_overlay(key) {
+                write.abandon();
+                return self.put_by_overlay(key, stored, expire_at, existence).await;
+            }
+            let mut options = self.write_options();
+            options.report_existed = asks;
+            let put =
+                self.store.commit(Write::put(self.keyspace, key, stored, expire_at), &options);
+            let written = write.answer(put).await?;
+            self.tally.join(written.ticket);
+            if let Some(at) = expire_at {
+                self.note_expiry(&mut write, key, at);
+            }
+            Ok(written.existed)
+        })
     }
 
     /// Records an expiry that this write has set.
@@ -174,31 +178,37 @@ impl<'s> Db<'s> {
 
     /// Like [`remove_value`](Self::remove_value), but the record of the key's accesses stays.
     #[inline]
-    pub(crate) async fn delete_entry(&mut self, key: &[u8], hash: KeyHash) -> Result<bool> {
-        if self.overlay.is_some() {
-            let existed = unless_damaged(self.has(key).await)?.unwrap_or(true);
-            if existed && let Some(overlay) = self.overlay.as_deref_mut() {
-                overlay.delete(self.keyspace, key);
+    pub(crate) fn delete_entry(
+        &mut self,
+        key: &[u8],
+        hash: KeyHash,
+    ) -> impl Future<Output = Result<bool>> {
+        compiled_once(async move {
+            if self.overlay.is_some() {
+                let existed = unless_damaged(self.has(key).await)?.unwrap_or(true);
+                if existed && let Some(overlay) = self.overlay.as_deref_mut() {
+                    overlay.delete(self.keyspace, key);
+                }
+                return Ok(existed);
             }
-            return Ok(existed);
-        }
-        if self.store.is_too_long(key) {
-            return Ok(false);
-        }
-        let mut write = self.store.stripes().write(self.keyspace, key, hash).await;
-        if self.needs_overlay(key) {
-            write.abandon();
-            return self.remove_by_overlay(key).await;
-        }
-        let options = self.write_options().reporting_existed();
-        let deleted = self.store.commit(Write::delete(self.keyspace, key), &options);
-        let written = write.answer(deleted).await?;
-        self.tally.join(written.ticket);
-        let existed = written.existed == Some(true);
-        if !existed {
-            write.unmodified();
-        }
-        Ok(existed)
+            if self.store.is_too_long(key) {
+                return Ok(false);
+            }
+            let mut write = self.store.stripes().write(self.keyspace, key, hash).await;
+            if self.needs_overlay(key) {
+                write.abandon();
+                return self.remove_by_overlay(key).await;
+            }
+            let options = self.write_options().reporting_existed();
+            let deleted = self.store.commit(Write::delete(self.keyspace, key), &options);
+            let written = write.answer(deleted).await?;
+            self.tally.join(written.ticket);
+            let existed = written.existed == Some(true);
+            if !existed {
+                write.unmodified();
+            }
+            Ok(existed)
+        })
     }
 
     /// Changes the stored form of one key atomically, and returns whether it did. Sends a
@@ -215,55 +225,57 @@ impl<'s> Db<'s> {
     }
 
     /// Like [`update`](Self::update), but the caller sends the notification of a new key.
-    pub(crate) async fn update_quietly(
+    pub(crate) fn update_quietly(
         &mut self,
         key: &[u8],
         change: &mut Change<'_>,
-    ) -> Result<Decision> {
-        if self.store.is_too_long(key) {
-            self.refuse_too_long(key, change(None, &mut Vec::new()))?;
-            return Ok(Decision::NONE);
-        }
-        if self.describes_writes(key) {
-            return self.update_described(key, change).await;
-        }
-        let hash = KeyHash::of(self.keyspace, key);
-        let mut decision = Decision::NONE;
-        let Self { store, keyspace, durability, .. } = *self;
-        let mut is_paged = false;
-        let mut noting = |entry: Option<Entry<'_>>, out: &mut Vec<u8>| {
-            is_paged = entry.and_then(StringHead::of).is_some() && has_heads(keyspace);
-            if !is_paged {
-                decision = Decision { existed: entry.is_some(), update: change(entry, out) };
-                note_bytes(out.len());
-                is_paged = out.len() > INLINE_BYTES_MAX
-                    && has_heads(keyspace)
-                    && store.pages_strings(durability);
+    ) -> impl Future<Output = Result<Decision>> {
+        compiled_once(async move {
+            if self.store.is_too_long(key) {
+                self.refuse_too_long(key, change(None, &mut Vec::new()))?;
+                return Ok(Decision::NONE);
+            }
+            if self.describes_writes(key) {
+                return self.update_described(key, change).await;
+            }
+            let hash = KeyHash::of(self.keyspace, key);
+            let mut decision = Decision::NONE;
+            let Self { store, keyspace, durability, .. } = *self;
+            let mut is_paged = false;
+            let mut noting = |entry: Option<Entry<'_>>, out: &mut Vec<u8>| {
+                is_paged = entry.and_then(StringHead::of).is_some() && has_heads(keyspace);
+                if !is_paged {
+                    decision = Decision { existed: entry.is_some(), update: change(entry, out) };
+                    note_bytes(out.len());
+                    is_paged = out.len() > INLINE_BYTES_MAX
+                        && has_heads(keyspace)
+                        && store.pages_strings(durability);
+                }
+                if is_paged {
+                    decision = Decision::NONE;
+                }
+                decision.update
+            };
+            if self.overlay.is_some() {
+                self.update_inside(key, &mut noting).await?;
+            } else {
+                let mut write = self.store.stripes().write(self.keyspace, key, hash).await;
+                if self.needs_overlay(key) {
+                    write.abandon();
+                    return self.update_by_overlay(key, change).await;
+                }
+                let options = self.write_options();
+                let updated = store.commit(Write::update(keyspace, key, &mut noting), &options);
+                let written = write.answer(updated).await?;
+                self.tally.join(written.ticket);
+                self.finish_write(write, key, decision);
             }
             if is_paged {
-                decision = Decision::NONE;
+                decision = self.update_paged(key, change).await?;
             }
-            decision.update
-        };
-        if self.overlay.is_some() {
-            self.update_inside(key, &mut noting).await?;
-        } else {
-            let mut write = self.store.stripes().write(self.keyspace, key, hash).await;
-            if self.needs_overlay(key) {
-                write.abandon();
-                return self.update_by_overlay(key, change).await;
-            }
-            let options = self.write_options();
-            let updated = store.commit(Write::update(keyspace, key, &mut noting), &options);
-            let written = write.answer(updated).await?;
-            self.tally.join(written.ticket);
-            self.finish_write(write, key, decision);
-        }
-        if is_paged {
-            decision = self.update_paged(key, change).await?;
-        }
-        self.note_decision(hash, decision);
-        Ok(decision)
+            self.note_decision(hash, decision);
+            Ok(decision)
+        })
     }
 
     /// Answers an update of a key that is too long to exist.
@@ -322,70 +334,73 @@ impl<'s> Db<'s> {
         self.edit_target(Target::Entry, key, spans, change).await
     }
 
-    pub(crate) async fn edit_target(
+    pub(crate) fn edit_target(
         &mut self,
         target: Target,
         key: &[u8],
         spans: &[Span],
         change: &mut EditValue<'_>,
-    ) -> Result<bool> {
-        if self.store.is_too_long(key) {
-            return self.refuse_too_long(key, change(None, &mut Edit::new()));
-        }
-        if self.describes_writes(key) {
-            return self.edit_described(target, key, spans, change).await;
-        }
-        let hash = KeyHash::of(self.keyspace, key);
-        let mut decision = Decision::NONE;
-        let Self { store, durability, .. } = *self;
-        let mut is_paged = false;
-        let mut head = None;
-        let mut noting = |current: Option<Parts<'_>>, edit: &mut Edit| {
-            is_paged = target == Target::Value && current.is_some_and(StringHead::may_be_in);
-            if !is_paged {
-                decision = Decision { existed: current.is_some(), update: change(current, edit) };
-                note_bytes(edit.splices().as_bytes().len());
-                is_paged = target == Target::Value
-                    && Self::outgrows_key(current.map_or(0, |it| it.value_len()), edit)
-                    && store.pages_strings(durability);
+    ) -> impl Future<Output = Result<bool>> {
+        compiled_once(async move {
+            if self.store.is_too_long(key) {
+                return self.refuse_too_long(key, change(None, &mut Edit::new()));
+            }
+            if self.describes_writes(key) {
+                return self.edit_described(target, key, spans, change).await;
+            }
+            let hash = KeyHash::of(self.keyspace, key);
+            let mut decision = Decision::NONE;
+            let Self { store, durability, .. } = *self;
+            let mut is_paged = false;
+            let mut head = None;
+            let mut noting = |current: Option<Parts<'_>>, edit: &mut Edit| {
+                is_paged = target == Target::Value && current.is_some_and(StringHead::may_be_in);
+                if !is_paged {
+                    decision =
+                        Decision { existed: current.is_some(), update: change(current, edit) };
+                    note_bytes(edit.splices().as_bytes().len());
+                    is_paged = target == Target::Value
+                        && Self::outgrows_key(current.map_or(0, |it| it.value_len()), edit)
+                        && store.pages_strings(durability);
+                }
+                if is_paged {
+                    head = current.and_then(StringHead::in_parts);
+                    decision = Decision::NONE;
+                }
+                decision.update
+            };
+            if self.overlay.is_some() {
+                while !self.edit_inside(key, spans, &mut noting).await? {}
+            } else {
+                let mut write = self.store.stripes().write(self.keyspace, key, hash).await;
+                if self.needs_overlay(key) {
+                    write.abandon();
+                    return self.edit_by_overlay(target, key, spans, change).await;
+                }
+                let options = self.write_options();
+                let edited =
+                    store.commit(Write::edit(self.keyspace, key, spans, &mut noting), &options);
+                self.tally.join(write.answer(edited).await?.ticket);
+                // A command that reads the whole value may well change the head, and would read twice.
+                if let Some(head) = head.filter(|_| is_paged && !spans.contains(&Span::ALL))
+                    && self.pages_strings()
+                    && let Some(done) =
+                        Box::pin(self.edit_in_page((key, &mut write), head, spans, change)).await?
+                {
+                    decision = done;
+                    is_paged = false;
+                }
+                self.finish_write(write, key, decision);
             }
             if is_paged {
-                head = current.and_then(StringHead::in_parts);
-                decision = Decision::NONE;
+                decision = self.edit_paged(key, spans, change).await?;
             }
-            decision.update
-        };
-        if self.overlay.is_some() {
-            while !self.edit_inside(key, spans, &mut noting).await? {}
-        } else {
-            let mut write = self.store.stripes().write(self.keyspace, key, hash).await;
-            if self.needs_overlay(key) {
-                write.abandon();
-                return self.edit_by_overlay(target, key, spans, change).await;
+            self.note_decision(hash, decision);
+            if decision.is_new() {
+                self.notify(Event::NEW, key);
             }
-            let options = self.write_options();
-            let edited =
-                store.commit(Write::edit(self.keyspace, key, spans, &mut noting), &options);
-            self.tally.join(write.answer(edited).await?.ticket);
-            // A command that reads the whole value may well change the head, and would read twice.
-            if let Some(head) = head.filter(|_| is_paged && !spans.contains(&Span::ALL))
-                && self.pages_strings()
-                && let Some(done) =
-                    Box::pin(self.edit_in_page((key, &mut write), head, spans, change)).await?
-            {
-                decision = done;
-                is_paged = false;
-            }
-            self.finish_write(write, key, decision);
-        }
-        if is_paged {
-            decision = self.edit_paged(key, spans, change).await?;
-        }
-        self.note_decision(hash, decision);
-        if decision.is_new() {
-            self.notify(Event::NEW, key);
-        }
-        Ok(decision.changes())
+            Ok(decision.changes())
+        })
     }
 
     /// Whether the write of a key must go through an overlay. The caller holds the key.

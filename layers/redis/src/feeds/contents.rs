@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use ferrokit_engine::KeyspaceId;
+use ferrokit_primitives::sort;
 use ferrokit_protocol::refusal::{Refusal, Result};
 use ferrokit_protocol::score::push_score;
 
@@ -241,7 +242,7 @@ impl Builder<'_, '_> {
             let now = hash.now();
             cursor =
                 hashes::scan_live(hash, now, cursor, READ_AT_ONCE, &|_| true, &mut add).await?;
-            expiring.sort_unstable();
+            sort::ascending(&mut expiring);
             for (at, field) in expiring {
                 self.steps.add(
                     "hpexpireat",

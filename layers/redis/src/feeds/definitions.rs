@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use ferrokit_engine::{BatchOp, Durability, Error, KeyspaceId, KvEngineExt, shrinking};
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::contents::LOOKUPS;
@@ -337,38 +338,41 @@ impl Store {
         loaded
     }
 
-    async fn read_feed_state(&self) -> Result<()> {
-        if !self.has_keyspace(DEADLINES) {
-            return Ok(());
-        }
-        self.load_membership().await?;
-        // A store that has never had a feed has no journal.
-        let entry = match self.engine().get(METADATA, FEEDS_KEY).await.map_err(Refusal::from) {
-            Err(it)
-                if it.is_damage() && self.engine().keyspace_len(JOURNAL).await?.entries == 0 =>
-            {
-                None
+    fn read_feed_state(&self) -> impl Future<Output = Result<()>> {
+        compiled_once(async move {
+            if !self.has_keyspace(DEADLINES) {
+                return Ok(());
             }
-            entry => entry?,
-        };
-        let Some(entry) = entry else {
+            self.load_membership().await?;
+            // A store that has never had a feed has no journal.
+            let entry = match self.engine().get(METADATA, FEEDS_KEY).await.map_err(Refusal::from) {
+                Err(it)
+                    if it.is_damage()
+                        && self.engine().keyspace_len(JOURNAL).await?.entries == 0 =>
+                {
+                    None
+                }
+                entry => entry?,
+            };
+            let Some(entry) = entry else {
+                self.close_feeds();
+                return Ok(());
+            };
+            let definitions = Definitions::decode(&entry)?;
+            let progress = read_progress(self).await?;
+            let lease = read_lease(self).await?.unwrap_or(0);
+            let has_deadlines = self.stores_deadlines().await?;
+            let is_bypassed = self.engine().contains(METADATA, FEEDS_BYPASSED_KEY).await?;
             self.close_feeds();
-            return Ok(());
-        };
-        let definitions = Definitions::decode(&entry)?;
-        let progress = read_progress(self).await?;
-        let lease = read_lease(self).await?.unwrap_or(0);
-        let has_deadlines = self.stores_deadlines().await?;
-        let is_bypassed = self.engine().contains(METADATA, FEEDS_BYPASSED_KEY).await?;
-        self.close_feeds();
-        self.recording().is_bypassed.store(is_bypassed, Ordering::SeqCst);
-        if has_deadlines {
-            self.recording().deadlines().begin_sweep();
-        }
-        self.recording().journal.open(progress.number..lease);
-        let is_listing = |id| progress.listings.iter().any(|it| it.feed == id && it.has_values);
-        self.install_feeds(definitions, is_listing);
-        Ok(())
+            self.recording().is_bypassed.store(is_bypassed, Ordering::SeqCst);
+            if has_deadlines {
+                self.recording().deadlines().begin_sweep();
+            }
+            self.recording().journal.open(progress.number..lease);
+            let is_listing = |id| progress.listings.iter().any(|it| it.feed == id && it.has_values);
+            self.install_feeds(definitions, is_listing);
+            Ok(())
+        })
     }
 
     /// Forgets all that memory has of the feeds. The caller holds all keys.

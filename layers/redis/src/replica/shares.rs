@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use ferrokit_engine::{Change, Delta, KeyspaceId, PartitionId};
+use ferrokit_primitives::sort;
 use ferrokit_protocol::refusal::Result;
 
 use crate::concurrency::claims::{Claim, Claimed};
@@ -61,7 +62,7 @@ impl<'a> Share<'a> {
         let keys = deltas.iter().filter_map(Delta::key);
         let mut collections: Vec<_> =
             keys.filter_map(|(keyspace, key)| id_of(keyspace, key)).collect();
-        collections.sort_unstable();
+        sort::ascending(&mut collections);
         collections.dedup();
         let is_exclusive = deltas.iter().any(|delta| delta.key().is_none());
         Self { store, deltas, collections, is_exclusive }

@@ -7,6 +7,7 @@ use ferrokit_engine::deltas::{encode_batch_end, encode_delta};
 use ferrokit_engine::{
     Change, ChangePosition, Delta, Entry, KeyspaceId, PartitionId, ReadOptions, SweepCursor,
 };
+use ferrokit_primitives::sort;
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::beside::BesideExport;
@@ -297,7 +298,7 @@ impl Rounds {
         round.keys.extend(self.changed_keys.drain());
         self.changed_pages.extend(round.pages.drain(..));
         round.pages = std::mem::take(&mut self.changed_pages).into_iter().collect();
-        round.pages.sort_unstable_by(|one, other| (other.len(), other).cmp(&(one.len(), one)));
+        sort::by(&mut round.pages, |one, other| (other.len(), other).cmp(&(one.len(), one)));
     }
 }
 

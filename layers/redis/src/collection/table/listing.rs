@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 
 use super::Table;
@@ -53,38 +54,42 @@ impl Table {
     }
 
     /// Like [`scan`](Self::scan), but a value may be empty unless its key `wants_value`.
-    pub(crate) async fn scan_some_values(
+    pub(crate) fn scan_some_values(
         self,
         collection: &mut Collection<'_>,
         cursor: u64,
         count: usize,
         wants_value: &(dyn Fn(&[u8]) -> bool + Sync),
         visit: &mut Visit<'_>,
-    ) -> Result<u64> {
-        let buckets = self.section(collection).shape;
-        let mut cursor = cursor as u32;
-        let mut visited = 0;
-        for step in 0.. {
-            let place = self.bucket(collection, cursor).await?;
-            let mut start = 0;
-            while start < collection.draft.bytes(place).len() {
-                let (next, element) = match element_at(collection.draft.bytes(place), start) {
-                    // Most elements lie in their bucket, and need no future.
-                    Some((range, element)) if !element.is_outside => (range.end, element),
-                    _ => resolve(collection, place, start, wants_value).await?,
-                };
-                visit(element);
-                start = next;
-                visited += 1;
+    ) -> impl Future<Output = Result<u64>> {
+        compiled_once(async move {
+            let buckets = self.section(collection).shape;
+            let mut cursor = cursor as u32;
+            let mut visited = 0;
+            for step in 0.. {
+                let place = self.bucket(collection, cursor).await?;
+                let mut start = 0;
+                while start < collection.draft.bytes(place).len() {
+                    let (next, element) = match element_at(collection.draft.bytes(place), start) {
+                        // Most elements lie in their bucket, and need no future.
+                        Some((range, element)) if !element.is_outside => (range.end, element),
+                        _ => resolve(collection, place, start, wants_value).await?,
+                    };
+                    visit(element);
+                    start = next;
+                    visited += 1;
+                }
+                cursor = (cursor | !mask_of(cursor, buckets))
+                    .reverse_bits()
+                    .wrapping_add(1)
+                    .reverse_bits();
+                if cursor == 0 || visited >= count {
+                    break;
+                }
+                collection.pace(step).await;
             }
-            cursor =
-                (cursor | !mask_of(cursor, buckets)).reverse_bits().wrapping_add(1).reverse_bits();
-            if cursor == 0 || visited >= count {
-                break;
-            }
-            collection.pace(step).await;
-        }
-        Ok(cursor.into())
+            Ok(cursor.into())
+        })
     }
 
     /// Returns a random element of a table that has one.

@@ -11,6 +11,7 @@ mod outside;
 
 use std::ops::Range;
 
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 
 pub(crate) use self::buckets::page_of;
@@ -86,27 +87,29 @@ impl Table {
     }
 
     /// Stores a value, and returns whether the key is new.
-    pub(crate) async fn put(
+    pub(crate) fn put(
         self,
         collection: &mut Collection<'_>,
         key: &[u8],
         value: &[u8],
-    ) -> Result<bool> {
-        let (place, found) = self.find(collection, key).await?;
-        let is_new = found.is_none();
-        let end = collection.draft.bytes(place).len();
-        let range = found.unwrap_or(end..end);
-        outside::free(collection, place, range.start)?;
-        let encoded = if outside::is_long(key, value) && matches!(place, Place::Page(_)) {
-            Box::pin(outside::store(collection, key, value)).await?
-        } else {
-            Element::new(key, value).encode()
-        };
-        self.splice(collection, place, range, &encoded);
-        if self.is_unbalanced(collection) {
-            self.balance(collection).await?;
-        }
-        Ok(is_new)
+    ) -> impl Future<Output = Result<bool>> {
+        compiled_once(async move {
+            let (place, found) = self.find(collection, key).await?;
+            let is_new = found.is_none();
+            let end = collection.draft.bytes(place).len();
+            let range = found.unwrap_or(end..end);
+            outside::free(collection, place, range.start)?;
+            let encoded = if outside::is_long(key, value) && matches!(place, Place::Page(_)) {
+                Box::pin(outside::store(collection, key, value)).await?
+            } else {
+                Element::new(key, value).encode()
+            };
+            self.splice(collection, place, range, &encoded);
+            if self.is_unbalanced(collection) {
+                self.balance(collection).await?;
+            }
+            Ok(is_new)
+        })
     }
 
     /// Inserts a new key without a value before the first key that `follows` it. The encoding must
@@ -125,37 +128,46 @@ impl Table {
     }
 
     /// Removes a key, and returns whether it existed.
-    pub(crate) async fn remove(self, collection: &mut Collection<'_>, key: &[u8]) -> Result<bool> {
-        let (place, Some(range)) = self.find(collection, key).await? else { return Ok(false) };
-        outside::free(collection, place, range.start)?;
-        self.splice(collection, place, range, &[]);
-        if self.is_unbalanced(collection) {
-            self.balance(collection).await?;
-        }
-        Ok(true)
+    pub(crate) fn remove(
+        self,
+        collection: &mut Collection<'_>,
+        key: &[u8],
+    ) -> impl Future<Output = Result<bool>> {
+        compiled_once(async move {
+            let (place, Some(range)) = self.find(collection, key).await? else { return Ok(false) };
+            outside::free(collection, place, range.start)?;
+            self.splice(collection, place, range, &[]);
+            if self.is_unbalanced(collection) {
+                self.balance(collection).await?;
+            }
+            Ok(true)
+        })
     }
 
     /// Returns where a key belongs, and its element if it has one.
     #[inline]
-    async fn find(
+    fn find(
         self,
         collection: &mut Collection<'_>,
         key: &[u8],
-    ) -> Result<(Place, Option<Range<usize>>)> {
-        let place = match self.section(collection).shape {
-            0 => Place::Section(self.0),
-            buckets => {
-                collection.draft.trim();
-                collection.load(page_of(key, collection.draft.header.seed, buckets)).await?
+    ) -> impl Future<Output = Result<(Place, Option<Range<usize>>)>> {
+        compiled_once(async move {
+            let place = match self.section(collection).shape {
+                0 => Place::Section(self.0),
+                buckets => {
+                    collection.draft.trim();
+                    collection.load(page_of(key, collection.draft.header.seed, buckets)).await?
+                }
+            };
+            let found = find_key(collection.draft.bytes(place), key, |it| !outside::has_key(it));
+            if found.is_none() && key.len() > outside::KEY_BYTES_MAX {
+                let start = Box::pin(outside::find(collection, place, key)).await?;
+                let found =
+                    start.and_then(|start| element_at(collection.draft.bytes(place), start));
+                return Ok((place, found.map(|(range, _)| range)));
             }
-        };
-        let found = find_key(collection.draft.bytes(place), key, |it| !outside::has_key(it));
-        if found.is_none() && key.len() > outside::KEY_BYTES_MAX {
-            let start = Box::pin(outside::find(collection, place, key)).await?;
-            let found = start.and_then(|start| element_at(collection.draft.bytes(place), start));
-            return Ok((place, found.map(|(range, _)| range)));
-        }
-        Ok((place, found))
+            Ok((place, found))
+        })
     }
 
     /// Replaces at most one element by at most one.

@@ -10,6 +10,7 @@
 
 use std::ops::Range;
 
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
@@ -152,25 +153,27 @@ pub(super) async fn find(
 /// Returns the element at an offset with its key and value, and the offset of the next element. A
 /// value that would need another read is empty, unless its key `wants_value`.
 #[inline]
-pub(super) async fn resolve<'a>(
+pub(super) fn resolve<'a>(
     collection: &'a mut Collection<'_>,
     place: Place,
     start: usize,
     wants_value: &(dyn Fn(&[u8]) -> bool + Sync),
-) -> Result<(usize, Element<'a>)> {
-    let found = element_at(collection.draft.bytes(place), start);
-    let (_, element) = found.ok_or_else(|| collection.damaged())?;
-    let reference = Reference::of(collection, element)?;
-    let page = match reference.filter(|it| it.key_len > 0 || wants_value(element.key)) {
-        Some(reference) => Some(collection.load(reference.page()).await?),
-        None => None,
-    };
-    let draft = &*collection.draft;
-    let (range, element) =
-        element_at(draft.bytes(place), start).ok_or_else(|| collection.damaged())?;
-    let Some(reference) = reference else { return Ok((range.end, element)) };
-    let page = page.map_or(&[][..], |page| draft.bytes(page));
-    let (key, value) =
-        page.split_at_checked(reference.key_len).ok_or_else(|| collection.damaged())?;
-    Ok((range.end, Element::new(if key.is_empty() { element.key } else { key }, value)))
+) -> impl Future<Output = Result<(usize, Element<'a>)>> {
+    compiled_once(async move {
+        let found = element_at(collection.draft.bytes(place), start);
+        let (_, element) = found.ok_or_else(|| collection.damaged())?;
+        let reference = Reference::of(collection, element)?;
+        let page = match reference.filter(|it| it.key_len > 0 || wants_value(element.key)) {
+            Some(reference) => Some(collection.load(reference.page()).await?),
+            None => None,
+        };
+        let draft = &*collection.draft;
+        let (range, element) =
+            element_at(draft.bytes(place), start).ok_or_else(|| collection.damaged())?;
+        let Some(reference) = reference else { return Ok((range.end, element)) };
+        let page = page.map_or(&[][..], |page| draft.bytes(page));
+        let (key, value) =
+            page.split_at_checked(reference.key_len).ok_or_else(|| collection.damaged())?;
+        Ok((range.end, Element::new(if key.is_empty() { element.key } else { key }, value)))
+    })
 }

@@ -11,6 +11,7 @@ mod long_leaf;
 
 use std::ops::{ControlFlow, Range};
 
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
@@ -41,45 +42,52 @@ impl Tree {
     }
 
     /// Returns how many keys are less than `key`, and whether the tree has it.
-    pub(crate) async fn rank(
+    pub(crate) fn rank(
         self,
         collection: &mut Collection<'_>,
         key: &[u8],
-    ) -> Result<(usize, bool)> {
-        let mut leaf = Leaf::default();
-        let long = self.descend_to_start(collection, Seek::Key(key), key.len(), &mut leaf).await?;
-        if let Some(order) = long.map(|long| long.compare(key)) {
-            return Ok((leaf.first_rank + usize::from(order.is_lt()), order.is_eq()));
-        }
-        let (index, range) = leaf.find(collection, key);
-        Ok((leaf.first_rank + index, !range.is_empty()))
+    ) -> impl Future<Output = Result<(usize, bool)>> {
+        compiled_once(async move {
+            let mut leaf = Leaf::default();
+            let long =
+                self.descend_to_start(collection, Seek::Key(key), key.len(), &mut leaf).await?;
+            if let Some(order) = long.map(|long| long.compare(key)) {
+                return Ok((leaf.first_rank + usize::from(order.is_lt()), order.is_eq()));
+            }
+            let (index, range) = leaf.find(collection, key);
+            Ok((leaf.first_rank + index, !range.is_empty()))
+        })
     }
 
-    pub(crate) async fn get<'a>(
+    pub(crate) fn get<'a>(
         self,
         collection: &'a mut Collection<'_>,
         key: &[u8],
-    ) -> Result<Option<&'a [u8]>> {
-        let mut leaf = Leaf::default();
-        match self.descend_to_start(collection, Seek::Key(key), key.len(), &mut leaf).await? {
-            None => {}
-            Some(long) if long.compare(key).is_ne() => return Ok(None),
-            Some(_) => Box::pin(self.descend(collection, Seek::Key(key), &mut leaf)).await?,
-        }
-        let (_, range) = leaf.find(collection, key);
-        Ok(element_at(&collection.draft.bytes(leaf.place)[range], 0).map(|(_, it)| it.value))
+    ) -> impl Future<Output = Result<Option<&'a [u8]>>> {
+        compiled_once(async move {
+            let mut leaf = Leaf::default();
+            match self.descend_to_start(collection, Seek::Key(key), key.len(), &mut leaf).await? {
+                None => {}
+                Some(long) if long.compare(key).is_ne() => return Ok(None),
+                Some(_) => Box::pin(self.descend(collection, Seek::Key(key), &mut leaf)).await?,
+            }
+            let (_, range) = leaf.find(collection, key);
+            Ok(element_at(&collection.draft.bytes(leaf.place)[range], 0).map(|(_, it)| it.value))
+        })
     }
 
     /// Returns the element with a rank that the tree has.
-    pub(crate) async fn at<'a>(
+    pub(crate) fn at<'a>(
         self,
         collection: &'a mut Collection<'_>,
         rank: usize,
-    ) -> Result<Element<'a>> {
-        let mut leaf = Leaf::default();
-        self.descend(collection, Seek::Rank(rank), &mut leaf).await?;
-        let found = elements(collection.draft.bytes(leaf.place)).nth(rank - leaf.first_rank);
-        found.map(|(_, element)| element).ok_or_else(|| collection.damaged())
+    ) -> impl Future<Output = Result<Element<'a>>> {
+        compiled_once(async move {
+            let mut leaf = Leaf::default();
+            self.descend(collection, Seek::Rank(rank), &mut leaf).await?;
+            let found = elements(collection.draft.bytes(leaf.place)).nth(rank - leaf.first_rank);
+            found.map(|(_, element)| element).ok_or_else(|| collection.damaged())
+        })
     }
 
     /// Visits the elements with these ranks, as far as the tree has them, beginning at one end.
@@ -96,82 +104,96 @@ impl Tree {
 
     /// Like [`visit`](Self::visit), but a long element may be cut off. Its key and its value then
     /// have over a kilobyte more than `needed_bytes` together.
-    pub(crate) async fn visit_starts(
+    pub(crate) fn visit_starts(
         self,
         collection: &mut Collection<'_>,
         mut ranks: Range<usize>,
         from: End,
         needed_bytes: usize,
         visit: &mut Visit<'_>,
-    ) -> Result<bool> {
-        ranks.end = ranks.end.min(self.len(collection));
-        let mut leaves = 0;
-        while !ranks.is_empty() {
-            let next = if from == End::Front { ranks.start } else { ranks.end - 1 };
-            let mut leaf = Leaf::default();
-            let long = self
-                .descend_to_start(collection, Seek::Rank(next), needed_bytes, &mut leaf)
-                .await?;
-            let part = leaf.indexes(&ranks);
-            let flow = match long {
-                Some(long) => visit(long.element()),
-                None => visit_leaf(collection.draft.bytes(leaf.place), part.clone(), from, visit),
-            };
-            if flow.is_break() {
-                return Ok(false);
+    ) -> impl Future<Output = Result<bool>> {
+        compiled_once(async move {
+            ranks.end = ranks.end.min(self.len(collection));
+            let mut leaves = 0;
+            while !ranks.is_empty() {
+                let next = if from == End::Front { ranks.start } else { ranks.end - 1 };
+                let mut leaf = Leaf::default();
+                let long = self
+                    .descend_to_start(collection, Seek::Rank(next), needed_bytes, &mut leaf)
+                    .await?;
+                let part = leaf.indexes(&ranks);
+                let flow = match long {
+                    Some(long) => visit(long.element()),
+                    None => {
+                        visit_leaf(collection.draft.bytes(leaf.place), part.clone(), from, visit)
+                    }
+                };
+                if flow.is_break() {
+                    return Ok(false);
+                }
+                match from {
+                    End::Front => ranks.start += part.len(),
+                    End::Back => ranks.end -= part.len(),
+                }
+                leaves += 1;
+                collection.pace(leaves).await;
             }
-            match from {
-                End::Front => ranks.start += part.len(),
-                End::Back => ranks.end -= part.len(),
-            }
-            leaves += 1;
-            collection.pace(leaves).await;
-        }
-        Ok(true)
+            Ok(true)
+        })
     }
 
     /// Stores a value, and returns whether the key is new.
-    pub(crate) async fn put(
+    pub(crate) fn put(
         self,
         collection: &mut Collection<'_>,
         key: &[u8],
         value: &[u8],
-    ) -> Result<bool> {
-        let encoded = Element::new(key, value).encode();
-        let mut leaf = Leaf::default();
-        let long = self.descend_to_start(collection, Seek::Key(key), key.len(), &mut leaf).await?;
-        if let Some(long) = long {
-            let order = long.compare(key);
-            if order.is_ne() {
-                let side = if order.is_lt() { End::Back } else { End::Front };
-                self.insert_beside(collection, &mut leaf, &long, side, &encoded).await?;
-                return Ok(true);
+    ) -> impl Future<Output = Result<bool>> {
+        compiled_once(async move {
+            let encoded = Element::new(key, value).encode();
+            let mut leaf = Leaf::default();
+            let long =
+                self.descend_to_start(collection, Seek::Key(key), key.len(), &mut leaf).await?;
+            if let Some(long) = long {
+                let order = long.compare(key);
+                if order.is_ne() {
+                    let side = if order.is_lt() { End::Back } else { End::Front };
+                    self.insert_beside(collection, &mut leaf, &long, side, &encoded).await?;
+                    return Ok(true);
+                }
+                Box::pin(self.descend(collection, Seek::Key(key), &mut leaf)).await?;
             }
-            Box::pin(self.descend(collection, Seek::Key(key), &mut leaf)).await?;
-        }
-        let (_, range) = leaf.find(collection, key);
-        let is_new = range.is_empty();
-        self.splice(collection, &mut leaf, range, &encoded, is_new.into()).await?;
-        Ok(is_new)
+            let (_, range) = leaf.find(collection, key);
+            let is_new = range.is_empty();
+            self.splice(collection, &mut leaf, range, &encoded, is_new.into()).await?;
+            Ok(is_new)
+        })
     }
 
     /// Removes a key, and returns whether it existed.
-    pub(crate) async fn remove(self, collection: &mut Collection<'_>, key: &[u8]) -> Result<bool> {
-        let mut leaf = Leaf::default();
-        let long = self.descend_to_start(collection, Seek::Key(key), key.len(), &mut leaf).await?;
-        if let Some(long) = long {
-            let is_found = long.compare(key).is_eq();
-            if is_found {
-                self.remove_long(collection, &mut leaf, &long).await?;
+    pub(crate) fn remove(
+        self,
+        collection: &mut Collection<'_>,
+        key: &[u8],
+    ) -> impl Future<Output = Result<bool>> {
+        compiled_once(async move {
+            let mut leaf = Leaf::default();
+            let long =
+                self.descend_to_start(collection, Seek::Key(key), key.len(), &mut leaf).await?;
+            if let Some(long) = long {
+                let is_found = long.compare(key).is_eq();
+                if is_found {
+                    self.remove_long(collection, &mut leaf, &long).await?;
+                }
+                return Ok(is_found);
             }
-            return Ok(is_found);
-        }
-        let (_, range) = leaf.find(collection, key);
-        if range.is_empty() {
-            return Ok(false);
-        }
-        self.splice(collection, &mut leaf, range, &[], -1).await?;
-        Ok(true)
+            let (_, range) = leaf.find(collection, key);
+            if range.is_empty() {
+                return Ok(false);
+            }
+            self.splice(collection, &mut leaf, range, &[], -1).await?;
+            Ok(true)
+        })
     }
 
     /// Removes the elements with these ranks, as far as the tree has them.
@@ -186,28 +208,32 @@ impl Tree {
     }
 
     /// Removes the elements with ranks that the tree has, and detaches none.
-    pub(crate) async fn remove_each(
+    pub(crate) fn remove_each(
         self,
         collection: &mut Collection<'_>,
         mut ranks: Range<usize>,
-    ) -> Result<()> {
-        let mut leaves = 0;
-        while !ranks.is_empty() {
-            let mut leaf = Leaf::default();
-            let long =
-                self.descend_to_start(collection, Seek::Rank(ranks.start), 0, &mut leaf).await?;
-            let part = leaf.indexes(&ranks);
-            if let Some(long) = long {
-                self.remove_long(collection, &mut leaf, &long).await?;
-            } else {
-                let range = leaf.bytes_of(collection, part.clone());
-                self.splice(collection, &mut leaf, range, &[], -part.len().cast_signed()).await?;
+    ) -> impl Future<Output = Result<()>> {
+        compiled_once(async move {
+            let mut leaves = 0;
+            while !ranks.is_empty() {
+                let mut leaf = Leaf::default();
+                let long = self
+                    .descend_to_start(collection, Seek::Rank(ranks.start), 0, &mut leaf)
+                    .await?;
+                let part = leaf.indexes(&ranks);
+                if let Some(long) = long {
+                    self.remove_long(collection, &mut leaf, &long).await?;
+                } else {
+                    let range = leaf.bytes_of(collection, part.clone());
+                    self.splice(collection, &mut leaf, range, &[], -part.len().cast_signed())
+                        .await?;
+                }
+                ranks.end -= part.len();
+                leaves += 1;
+                collection.pace(leaves).await;
             }
-            ranks.end -= part.len();
-            leaves += 1;
-            collection.pace(leaves).await;
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Visits and removes the element at an end, which the tree has. Returns the length of its value.
@@ -229,27 +255,29 @@ impl Tree {
     }
 
     /// Inserts `count` encoded elements before a rank. Elements with keys can only be appended.
-    pub(crate) async fn insert(
+    pub(crate) fn insert(
         self,
         collection: &mut Collection<'_>,
         rank: usize,
         encoded: &[u8],
         count: usize,
-    ) -> Result<()> {
-        let seek = if rank == self.len(collection) { Seek::End } else { Seek::Rank(rank) };
-        let mut leaf = Leaf::default();
-        let mut long = self.descend_to_start(collection, seek, 0, &mut leaf).await?;
-        if long.is_some() && rank == leaf.first_rank && rank > 0 {
-            // The leaf before may have room.
-            let before = Seek::Rank(rank - 1);
-            long = Box::pin(self.descend_to_start(collection, before, 0, &mut leaf)).await?;
-        }
-        if let Some(long) = long {
-            let side = if rank > leaf.first_rank { End::Back } else { End::Front };
-            return self.insert_beside(collection, &mut leaf, &long, side, encoded).await;
-        }
-        let range = leaf.bytes_of(collection, leaf.indexes(&(rank..rank)));
-        self.splice(collection, &mut leaf, range, encoded, count.cast_signed()).await
+    ) -> impl Future<Output = Result<()>> {
+        compiled_once(async move {
+            let seek = if rank == self.len(collection) { Seek::End } else { Seek::Rank(rank) };
+            let mut leaf = Leaf::default();
+            let mut long = self.descend_to_start(collection, seek, 0, &mut leaf).await?;
+            if long.is_some() && rank == leaf.first_rank && rank > 0 {
+                // The leaf before may have room.
+                let before = Seek::Rank(rank - 1);
+                long = Box::pin(self.descend_to_start(collection, before, 0, &mut leaf)).await?;
+            }
+            if let Some(long) = long {
+                let side = if rank > leaf.first_rank { End::Back } else { End::Front };
+                return self.insert_beside(collection, &mut leaf, &long, side, encoded).await;
+            }
+            let range = leaf.bytes_of(collection, leaf.indexes(&(rank..rank)));
+            self.splice(collection, &mut leaf, range, encoded, count.cast_signed()).await
+        })
     }
 
     /// Replaces bytes of a leaf, which gains `added` elements by that.

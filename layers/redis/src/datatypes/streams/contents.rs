@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ferrokit_primitives::sort;
 use ferrokit_protocol::refusal::Result;
 
 use super::directory::{Consumer, Group, Owner};
@@ -77,7 +78,7 @@ impl Additions {
             }
             let pending = &mut group.consumers[0].pending;
             pending.extend(released);
-            pending.sort_unstable_by_key(|delivery| delivery.id);
+            sort::by_key(pending, |delivery| delivery.id);
         }
         contents
     }

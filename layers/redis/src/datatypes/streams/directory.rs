@@ -13,6 +13,7 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use ferrokit_primitives::leb128;
+use ferrokit_primitives::sort;
 use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
@@ -159,7 +160,7 @@ impl Consumer {
             found.push((name.to_vec(), consumer.ok_or_else(|| stream.damaged())?));
             stream.pace(found.len()).await;
         }
-        found.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+        sort::by(&mut found, |(a, _), (b, _)| a.cmp(b));
         Ok(found)
     }
 

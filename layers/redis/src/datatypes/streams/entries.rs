@@ -7,6 +7,7 @@
 
 use std::ops::{ControlFlow, Range, RangeInclusive};
 
+use ferrokit_primitives::compiled_once;
 use ferrokit_primitives::leb128;
 use ferrokit_protocol::refusal::{Refusal, Result};
 use smallvec::SmallVec;
@@ -75,29 +76,31 @@ impl From<EntryRef<'_>> for StreamEntry {
 }
 
 /// Adds an entry whose id is above all others.
-pub(super) async fn append(
+pub(super) fn append(
     stream: &mut Collection<'_>,
     state: &mut State,
     id: StreamId,
     fields: &[(&[u8], &[u8])],
-) -> Result<()> {
-    let bytes: u64 = fields.iter().map(|(name, value)| (name.len() + value.len()) as u64).sum();
-    if bytes > NODE_BYTES_MAX {
-        return Err(Refusal::text("ERR Elements are too large to be stored"));
-    }
-    if !state.last_node.has_room(stream.store(), bytes) {
-        state.last_node.entries = 0;
-        state.nodes = state.nodes.saturating_add(1);
-    }
-    state.last_node.add(id, fields);
-    if Deque::len(stream) == 0 {
-        state.first_id = id;
-    }
-    state.last_id = id;
-    state.entries_added = state.entries_added.wrapping_add(1);
-    let key = id.key();
-    let value = encode(state.last_node.number, fields);
-    Deque::push(stream, End::Back, Element::new(&key, &value)).await
+) -> impl Future<Output = Result<()>> {
+    compiled_once(async move {
+        let bytes: u64 = fields.iter().map(|(name, value)| (name.len() + value.len()) as u64).sum();
+        if bytes > NODE_BYTES_MAX {
+            return Err(Refusal::text("ERR Elements are too large to be stored"));
+        }
+        if !state.last_node.has_room(stream.store(), bytes) {
+            state.last_node.entries = 0;
+            state.nodes = state.nodes.saturating_add(1);
+        }
+        state.last_node.add(id, fields);
+        if Deque::len(stream) == 0 {
+            state.first_id = id;
+        }
+        state.last_id = id;
+        state.entries_added = state.entries_added.wrapping_add(1);
+        let key = id.key();
+        let value = encode(state.last_node.number, fields);
+        Deque::push(stream, End::Back, Element::new(&key, &value)).await
+    })
 }
 
 /// Adds an entry that belongs at this rank. It joins the node of the next one.
@@ -303,36 +306,40 @@ pub(super) async fn copy(
 }
 
 /// Visits the entries with these ranks, as far as the stream has them.
-pub(super) async fn visit_ranks(
+pub(super) fn visit_ranks(
     stream: &mut Collection<'_>,
     ranks: Range<usize>,
     from: End,
     visit: &mut VisitEntries<'_>,
-) -> Result<()> {
-    let mut visit = |entry: EntryRef<'_>| {
-        visit(entry);
-        ControlFlow::Continue(())
-    };
-    search(stream, ranks, from, &mut visit).await
+) -> impl Future<Output = Result<()>> {
+    compiled_once(async move {
+        let mut visit = |entry: EntryRef<'_>| {
+            visit(entry);
+            ControlFlow::Continue(())
+        };
+        search(stream, ranks, from, &mut visit).await
+    })
 }
 
 /// Like [`visit_ranks`], but the visitor can end the visit.
-pub(super) async fn search(
+pub(super) fn search(
     stream: &mut Collection<'_>,
     ranks: Range<usize>,
     from: End,
     visit: &mut VisitEntries<'_, ControlFlow<()>>,
-) -> Result<()> {
-    let mut is_damaged = false;
-    let mut decode = |element: Element<'_>| {
-        let Some(entry) = EntryRef::decode(element) else {
-            is_damaged = true;
-            return ControlFlow::Break(());
+) -> impl Future<Output = Result<()>> {
+    compiled_once(async move {
+        let mut is_damaged = false;
+        let mut decode = |element: Element<'_>| {
+            let Some(entry) = EntryRef::decode(element) else {
+                is_damaged = true;
+                return ControlFlow::Break(());
+            };
+            visit(entry)
         };
-        visit(entry)
-    };
-    Deque::visit(stream, ranks, from, &mut decode).await?;
-    if is_damaged { Err(stream.damaged()) } else { Ok(()) }
+        Deque::visit(stream, ranks, from, &mut decode).await?;
+        if is_damaged { Err(stream.damaged()) } else { Ok(()) }
+    })
 }
 
 /// Counts the different nodes of ascending entries.

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use ferrokit_primitives::sort;
+
 use super::{Revision, push_id, raw_id, take_id, take_raw_id};
 use crate::datatypes::streams::transfer::Counters;
 use crate::datatypes::streams::{ConsumerContents, Delivery, GroupContents};
@@ -37,12 +39,12 @@ pub(super) fn read(
         consumer.pending = read_owned(input, &mut unowned)?;
         consumers.push(consumer);
     }
-    consumers.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    sort::by(consumers, |a, b| a.name.cmp(&b.name));
     let has_released = revision >= Revision::WithReleased;
     let released = if has_released { read_owned(input, &mut unowned)? } else { Vec::new() };
     require(unowned.is_empty() && consumers.is_sorted_by(|a, b| a.name < b.name))?;
     for consumer in consumers {
-        consumer.pending.sort_unstable_by_key(|delivery| delivery.id);
+        sort::by_key(&mut consumer.pending, |delivery| delivery.id);
     }
     Ok((group, released))
 }
@@ -112,7 +114,7 @@ pub(super) fn write(out: &mut Vec<u8>, group: &GroupContents, released: Option<&
     push_start(out, group);
     let mut pending: Vec<&Delivery> = group.consumers.iter().flat_map(|it| &it.pending).collect();
     pending.extend(released.unwrap_or_default());
-    pending.sort_unstable_by_key(|delivery| delivery.id);
+    sort::by_key(&mut pending, |delivery| delivery.id);
     push_len(out, pending.len());
     for delivery in pending {
         push_delivery(out, delivery);

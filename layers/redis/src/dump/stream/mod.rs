@@ -6,6 +6,8 @@ pub(crate) mod group;
 pub(crate) mod node;
 pub(crate) mod producers;
 
+use ferrokit_primitives::sort;
+
 use super::budget::Budget;
 use super::source::Source;
 use super::type_bytes::{STREAM_1, STREAM_2, STREAM_3, redis};
@@ -129,7 +131,7 @@ pub(super) fn read(
         }
         groups.push(group);
     }
-    groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    sort::by(&mut groups, |a, b| a.name.cmp(&b.name));
     require(groups.is_sorted_by(|a, b| a.name < b.name))?;
     additions.idempotence = producers::read(input, &mut budget, revision)?;
     let Counters { last_id, max_deleted_id, entries_added, .. } = counters;

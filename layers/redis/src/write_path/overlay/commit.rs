@@ -4,6 +4,7 @@
 use std::cell::Cell;
 
 use ferrokit_engine::{EditBatch, ErrorKind, WriteBatch, WriteOptions};
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::{Overlay, PendingWrite, SEARCHED_ENTRIES, size};
@@ -31,72 +32,75 @@ thread_local! {
 
 impl Overlay {
     /// Writes the overlay as one batch, and sends the notifications.
-    pub(crate) async fn write_out(
+    pub(crate) fn write_out(
         &mut self,
         store: &Store,
         options: &WriteOptions,
         client: ClientId,
         tally: &mut Tally,
-    ) -> Result<()> {
-        if let Some(failure) = &self.failure {
-            return Err(failure.clone());
-        }
-        let mut _passes = Vec::new();
-        if store.followers().has_any() {
-            _passes = store.followers().admit(|| self.written_keys()).await;
-        }
-        let has_writes = self.written().next().is_some() || self.places.moved().next().is_some();
-        if has_writes || self.has_changes() || !self.described.beside.is_empty() {
-            if self.uncopied.is_due(store) {
-                Box::pin(self.copy_expiring(store)).await?;
+    ) -> impl Future<Output = Result<()>> {
+        compiled_once(async move {
+            if let Some(failure) = &self.failure {
+                return Err(failure.clone());
             }
-            let mut prepared = Ok(false);
-            if store.has_participants() {
-                prepared = store.prepare_participants(self, tally).await;
+            let mut _passes = Vec::new();
+            if store.followers().has_any() {
+                _passes = store.followers().admit(|| self.written_keys()).await;
             }
-            let written = match prepared {
-                Ok(is_joined) => {
-                    // After a crash, a participant's logged entry must not meet an older key.
-                    let options = if is_joined { store.logged(options) } else { *options };
-                    match self.needs_record(store) {
-                        true => self.write_recorded(store, &options, tally).await,
-                        false => self.write_entries(store, &options, None, tally).await,
+            let has_writes =
+                self.written().next().is_some() || self.places.moved().next().is_some();
+            if has_writes || self.has_changes() || !self.described.beside.is_empty() {
+                if self.uncopied.is_due(store) {
+                    Box::pin(self.copy_expiring(store)).await?;
+                }
+                let mut prepared = Ok(false);
+                if store.has_participants() {
+                    prepared = store.prepare_participants(self, tally).await;
+                }
+                let written = match prepared {
+                    Ok(is_joined) => {
+                        // After a crash, a participant's logged entry must not meet an older key.
+                        let options = if is_joined { store.logged(options) } else { *options };
+                        match self.needs_record(store) {
+                            true => self.write_recorded(store, &options, tally).await,
+                            false => self.write_entries(store, &options, None, tally).await,
+                        }
                     }
-                }
-                Err(refusal) => Err(refusal),
-            };
-            // A write that fails may leave pages too.
-            self.note_new_pages(store);
-            written.map_err(|refusal| self.explain(store, refusal))?;
-        }
-        self.tell_flushes(store, client);
-        for entry in self.written().filter(|it| it.collection().is_none() && !it.is_untold) {
-            let Some(keyspace) = self.places.database_at(entry.name.keyspace) else { continue };
-            let key = &entry.name.key;
-            match entry.value.as_deref().map(KeyType::of) {
-                Some(KeyType::Module(name)) => {
-                    store.followers().note_value(keyspace, key, Some(name))
-                }
-                Some(_) => {}
-                None => store.followers().note_value(keyspace, key, None),
+                    Err(refusal) => Err(refusal),
+                };
+                // A write that fails may leave pages too.
+                self.note_new_pages(store);
+                written.map_err(|refusal| self.explain(store, refusal))?;
             }
-            match entry.edit.is_some() && entry.expire_at.is_none() {
-                _ if self.is_told_by_caller => {}
-                true if entry.waking_writes == 0 => store.tell_observer(keyspace, key, client),
-                false if entry.waking_writes == 0 => {
-                    store.tell_modified_without_waking(keyspace, key, client);
+            self.tell_flushes(store, client);
+            for entry in self.written().filter(|it| it.collection().is_none() && !it.is_untold) {
+                let Some(keyspace) = self.places.database_at(entry.name.keyspace) else { continue };
+                let key = &entry.name.key;
+                match entry.value.as_deref().map(KeyType::of) {
+                    Some(KeyType::Module(name)) => {
+                        store.followers().note_value(keyspace, key, Some(name))
+                    }
+                    Some(_) => {}
+                    None => store.followers().note_value(keyspace, key, None),
                 }
-                true => store.tell_edited(keyspace, key, client),
-                false => store.tell_modified(keyspace, key, client),
+                match entry.edit.is_some() && entry.expire_at.is_none() {
+                    _ if self.is_told_by_caller => {}
+                    true if entry.waking_writes == 0 => store.tell_observer(keyspace, key, client),
+                    false if entry.waking_writes == 0 => {
+                        store.tell_modified_without_waking(keyspace, key, client);
+                    }
+                    true => store.tell_edited(keyspace, key, client),
+                    false => store.tell_modified(keyspace, key, client),
+                }
+                entry.expire_at.into_iter().for_each(|at| store.note_expiry(keyspace, key, at));
             }
-            entry.expire_at.into_iter().for_each(|at| store.note_expiry(keyspace, key, at));
-        }
-        self.forget_entries();
-        for (event, keyspace, key, fields) in self.events.drain(..) {
-            store.tell_event_about(event, keyspace, &key, &fields);
-        }
-        self.growth = Default::default();
-        Ok(())
+            self.forget_entries();
+            for (event, keyspace, key, fields) in self.events.drain(..) {
+                store.tell_event_about(event, keyspace, &key, &fields);
+            }
+            self.growth = Default::default();
+            Ok(())
+        })
     }
 
     /// Replaces the engine's refusal of a large batch by one in the terms of the transaction.
@@ -223,25 +227,28 @@ impl Overlay {
     /// Writes the pages of new collections, and leaves the last ones in `batch`. So COPY and the
     /// commands that store a result are not limited by the size of a batch. If the commit does not
     /// follow, these pages are orphans.
-    async fn write_ahead(
+    fn write_ahead(
         &self,
         store: &Store,
         options: &WriteOptions,
         batch: &mut WriteBatch,
-    ) -> Result<()> {
-        for entry in &self.entries {
-            let Some(value) = entry.value.as_ref().filter(|_| self.is_unreachable(entry)) else {
-                continue;
-            };
-            if batch.put(entry.name.keyspace, &entry.name.key, value, None).bytes()
-                >= WRITTEN_AHEAD_BYTES
-            {
-                store.commit(Write::Batch(batch), options).await?;
-                batch.clear();
-                give_way().await;
+    ) -> impl Future<Output = Result<()>> {
+        compiled_once(async move {
+            for entry in &self.entries {
+                let Some(value) = entry.value.as_ref().filter(|_| self.is_unreachable(entry))
+                else {
+                    continue;
+                };
+                if batch.put(entry.name.keyspace, &entry.name.key, value, None).bytes()
+                    >= WRITTEN_AHEAD_BYTES
+                {
+                    store.commit(Write::Batch(batch), options).await?;
+                    batch.clear();
+                    give_way().await;
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }
 
