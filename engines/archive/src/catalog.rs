@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 
 use ferrokit_engine::UnixMillis;
+use ferrokit_primitives::sort;
 use ferrokit_storage::object::ObjectEntry;
 
 use crate::names::{CheckpointName, Name, SegmentName, TimelineId, TimelineName};
@@ -105,8 +106,8 @@ impl Catalog {
             }
         }
         for timeline in catalog.timelines.values_mut() {
-            timeline.segments.sort_unstable();
-            timeline.checkpoints.sort_unstable();
+            sort::ascending(&mut timeline.segments);
+            sort::ascending(&mut timeline.checkpoints);
         }
         catalog
     }

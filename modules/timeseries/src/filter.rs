@@ -7,6 +7,7 @@
 //! A value, or a whole list, may stand in single or double quotes. The grammar has no nesting.
 
 use ferrokit_module::Result;
+use ferrokit_primitives::sort;
 
 use crate::errors::{self, require};
 use crate::labels::Labels;
@@ -70,7 +71,7 @@ impl Matcher {
             [b'(', ..] => return None,
             value => vec![value.to_vec()],
         };
-        values.sort_unstable();
+        sort::ascending(&mut values);
         values.dedup();
         let is_negated = negated.is_some();
         (!name.is_empty()).then(|| Self { name: name.to_vec(), values, is_negated })

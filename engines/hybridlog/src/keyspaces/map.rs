@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{CommitTicket, Error, ErrorKind, KeyspaceId, PartitionId, Result, Usage};
+use ferrokit_primitives::sort;
 
 use super::physical::{KeyspaceFacts, PHYSICAL_KEYSPACES_MAX, PhysicalKeyspace};
 use super::trie::Trie;
@@ -144,7 +145,7 @@ impl KeyspaceMap {
             Some(partition) => self.used_in(partition).iter().map(|(id, _)| *id).collect(),
             None => self.in_partitions().map(|(id, _)| *id).collect(),
         };
-        used.sort_unstable();
+        sort::ascending(&mut used);
         used
     }
 
@@ -228,7 +229,7 @@ impl KeyspaceMap {
         self.partition_keyspace_count -= used.len() as u64;
         used.retain(|(id, _)| *id != keyspace);
         used.extend(physical.map(|physical| (keyspace, physical)));
-        used.sort_by_key(|(id, _)| *id);
+        sort::by_key(&mut used, |(id, _)| *id);
         self.partition_keyspace_count += used.len() as u64;
         match used.is_empty() {
             true => self.partitions.remove(partition.number().into()),

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferrokit_engine::UnixMillis;
+use ferrokit_primitives::sort;
 
 use super::picker::PickContext;
 use super::plan::{Compaction, Work, overlap};
@@ -232,7 +233,7 @@ pub(super) fn emptied_by(context: &PickContext<'_>, compaction: &Compaction) -> 
         }
     }
     let mut files: Vec<(u64, (f64, u64))> = files.into_iter().collect();
-    files.sort_by(|(_, a), (_, b)| b.0.total_cmp(&a.0));
+    sort::by(&mut files, |(_, a), (_, b)| b.0.total_cmp(&a.0));
     let most = compaction.bytes().max(config.file_bytes.saturating_mul(VALUE_FILE_TABLES));
     let mut bytes = 0;
     let fits = |(_, (garbage_share, used)): &(u64, (f64, u64))| {

@@ -13,6 +13,8 @@
 
 use std::sync::Arc;
 
+use ferrokit_primitives::sort;
+
 use super::moves;
 use super::picker::PickContext;
 use super::plan::{Compaction, Work, range_of};
@@ -108,7 +110,7 @@ pub(super) fn pick(context: &PickContext<'_>) -> Option<Compaction> {
     let mut due: Vec<(f64, usize)> =
         std::iter::once((level0, 0)).chain((1..LAST).map(|level| (excess(level), level))).collect();
     due.retain(|(excess, _)| *excess >= 1.0);
-    due.sort_by(|a, b| b.0.total_cmp(&a.0));
+    sort::by(&mut due, |a, b| b.0.total_cmp(&a.0));
     let mut level0_waits = false;
     for (_, level) in due {
         let picked = match level {
@@ -183,7 +185,7 @@ fn least_overlap(context: &PickContext<'_>, level: usize) -> Option<Compaction> 
     };
     let tables = context.table_set.level(level).iter();
     let mut costs: Vec<_> = tables.filter_map(|table| Some((cost(table)?, table))).collect();
-    costs.sort_by(|a, b| a.0.total_cmp(&b.0));
+    sort::by(&mut costs, |a, b| a.0.total_cmp(&b.0));
     costs.into_iter().find_map(|(_, table)| push_down(context, level, table))
 }
 
@@ -234,11 +236,11 @@ pub(super) fn most_gain(context: &PickContext<'_>) -> Option<Compaction> {
     let (least, most) =
         if context.writers_idle { (f64::MIN_POSITIVE, usize::MAX) } else { (GAIN_MIN, GAINS_MAX) };
     candidates.retain(|it| it.gain_max >= least);
-    candidates.sort_by(|a, b| b.gain_max.total_cmp(&a.gain_max));
+    sort::by(&mut candidates, |a, b| b.gain_max.total_cmp(&a.gain_max));
     let known = candidates.into_iter().take(most).map(|it| (gain(&it.tables, &it.below), it));
     let mut worth: Vec<(f64, MergeCandidate<'_>)> =
         known.filter(|(gain, _)| *gain >= least).collect();
-    worth.sort_by(|a, b| b.0.total_cmp(&a.0));
+    sort::by(&mut worth, |a, b| b.0.total_cmp(&a.0));
     worth.into_iter().find_map(|(_, it)| push_down(context, it.level, it.tables.first()?))
 }
 

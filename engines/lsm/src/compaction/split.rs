@@ -2,6 +2,8 @@
 
 use std::ops::Bound;
 
+use ferrokit_primitives::sort;
+
 use super::plan::Compaction;
 use crate::records::key::{StoredKey, StoredRange};
 use crate::tables::sst::Table;
@@ -26,7 +28,7 @@ pub(super) fn split(compaction: &Compaction, parts: usize) -> Vec<StoredRange> {
         let bytes = table.file_bytes() / keys.len().max(1) as u64;
         marks.extend(keys.into_iter().map(|key| (key, bytes)));
     }
-    marks.sort_unstable();
+    sort::ascending(&mut marks);
     let all: u64 = marks.iter().map(|(_, bytes)| bytes).sum();
     let mut ranges = Vec::new();
     let mut start = Bound::Unbounded;

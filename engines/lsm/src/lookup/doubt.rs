@@ -1,6 +1,7 @@
 //! Reading around [holes](Hole): which versions are in doubt.
 
 use ferrokit_engine::Direction;
+use ferrokit_primitives::sort;
 
 use super::merge::MergeIter;
 use crate::tables::sst::hole::Hole;
@@ -44,7 +45,7 @@ pub(crate) fn spare_newer_versions(
         }
         versions.advance(blocks)?;
     }
-    spared.sort_unstable();
+    sort::ascending(&mut spared);
     spared.dedup();
     hole.spared.get_or_init(|| spared);
     Ok(())

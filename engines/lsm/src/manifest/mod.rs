@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::sort;
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{File, Fs, OpenMode, replace_file};
 
@@ -145,7 +146,7 @@ fn manifest_numbers(fs: &dyn Fs, directory: &str) -> Result<Vec<u64>> {
     let entries = fs.list(directory)?;
     let numbers = entries.iter().filter_map(|entry| manifest_number(&entry.name));
     let mut numbers: Vec<u64> = numbers.collect();
-    numbers.sort_unstable_by_key(|number| std::cmp::Reverse(*number));
+    sort::by_key(&mut numbers, |number| std::cmp::Reverse(*number));
     Ok(numbers)
 }
 

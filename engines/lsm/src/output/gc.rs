@@ -14,6 +14,7 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{Entry, UnixMillis};
+use ferrokit_primitives::sort;
 
 use crate::lookup::expiry_queue::ExpiredVersion;
 use crate::records::Kind;
@@ -68,10 +69,10 @@ impl OpenReaders {
         maps.dedup_by(|a, b| Arc::ptr_eq(a, b));
         let mut keyspaces: Vec<_> = maps.iter().flat_map(|map| map.in_use()).collect();
         // Each map is nearly sorted, so this sort only merges a few runs.
-        keyspaces.sort();
+        sort::ascending(&mut keyspaces);
         keyspaces.dedup();
         let mut snapshots: Vec<u64> = open.iter().map(|snapshot| snapshot.sequence).collect();
-        snapshots.sort_unstable();
+        sort::ascending(&mut snapshots);
         Self {
             now,
             snapshots,

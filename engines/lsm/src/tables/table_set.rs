@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use ferrokit_primitives::sort;
+
 use super::sst::Table;
 use super::sst::hole::Hole;
 use crate::config::LEVELS;
@@ -65,9 +67,9 @@ impl TableSet {
         }
         for (level, tables) in levels.iter_mut().enumerate() {
             if level == 0 {
-                tables.sort_by_key(|table| std::cmp::Reverse(table.properties().sequence_max));
+                sort::by_key(tables, |table| std::cmp::Reverse(table.properties().sequence_max));
             } else {
-                tables.sort_by(|a, b| a.properties().smallest.cmp(&b.properties().smallest));
+                sort::by(tables, |a, b| a.properties().smallest.cmp(&b.properties().smallest));
             }
         }
         Self {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ferrokit_engine::Result;
+use ferrokit_primitives::sort;
 
 use super::repair::RepairWork;
 use super::{table_ids, table_reader};
@@ -37,7 +38,7 @@ pub(super) fn restore(
             Ok(())
         })?;
     }
-    bindings.sort_by_key(|(sequence, _)| *sequence);
+    sort::by_key(&mut bindings, |(sequence, _)| *sequence);
     bindings.into_iter().for_each(|(_, binding)| map.set(binding));
     stored.iter().for_each(|physical| map.note_allocated(*physical));
     let dropped = stored.iter().filter(|physical| map.has_cleared(**physical)).count();

@@ -27,6 +27,7 @@ pub use verify::{Verified, verify};
 use std::io;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::sort;
 use ferrokit_storage::{DirLock, Host};
 use rustix::io::Errno;
 
@@ -36,7 +37,7 @@ use crate::tables::sst;
 fn table_ids(host: &Host, directory: &str) -> Result<Vec<u64>> {
     let entries = host.fs.list(directory)?;
     let mut ids: Vec<u64> = entries.iter().filter_map(|entry| sst::id_of(&entry.name)).collect();
-    ids.sort_unstable();
+    sort::ascending(&mut ids);
     Ok(ids)
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, Result};
+use ferrokit_primitives::sort;
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{File, Host, OpenMode};
 
@@ -263,7 +264,7 @@ impl<'a, 'v> Pass<'a, 'v> {
 
     /// Checks that every byte belongs to an intact block, or fills the page before one.
     fn check_cover(&mut self, mut blocks: Vec<BlockHandle>) -> Result<()> {
-        blocks.sort_unstable_by_key(|handle| handle.offset);
+        sort::by_key(&mut blocks, |handle| handle.offset);
         let mut end = 0;
         for handle in blocks {
             if handle.offset != end && !self.is_filling(end, handle.offset)? {

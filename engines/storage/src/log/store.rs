@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::sort;
 
 use super::header::{BadHeader, FORMAT_VERSION, Opening, SEGMENT_HEADER_BYTES, SegmentHeader};
 use super::segment::{Segment, Spare};
@@ -75,8 +76,8 @@ impl Store {
                 found.spares.extend(number.parse::<u64>().ok());
             }
         }
-        found.segments.sort_unstable();
-        found.successors.sort_unstable();
+        sort::ascending(&mut found.segments);
+        sort::ascending(&mut found.successors);
         Ok(found)
     }
 

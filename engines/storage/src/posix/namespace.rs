@@ -9,6 +9,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::sort;
 use rustix::io::Errno;
 
 use super::Descriptor;
@@ -187,7 +188,7 @@ pub(crate) fn list(path: &str) -> Result<Vec<DirEntry>> {
         }
         entries.push(DirEntry { name, is_dir, bytes: if is_dir { 0 } else { metadata.len() } });
     }
-    entries.sort();
+    sort::ascending(&mut entries);
     Ok(entries)
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use ferrokit_engine::{Error, ErrorKind, Op, Result};
+use ferrokit_primitives::sort;
 
 use super::disk::{DataOp, Disk, Moment, failed, no_space, not_found};
 use super::faults::{FaultKind, OpKind};
@@ -133,7 +134,7 @@ impl Fs for SimFs {
             is_dir: true,
             bytes: 0,
         }));
-        entries.sort();
+        sort::ascending(&mut entries);
         Ok(entries)
     }
 

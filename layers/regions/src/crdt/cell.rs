@@ -1,5 +1,6 @@
 //! [`Cell`]: the state of one element.
 
+use ferrokit_primitives::sort;
 use smallvec::{SmallVec, smallvec};
 
 use super::{Amount, Bytes, Epoch, Head, Removal, Run, Stamp, Time, Writer};
@@ -244,7 +245,7 @@ impl Cell {
         }
         let counts = |run: &&Run| run.is_live() && run.last.epoch <= epoch;
         let mut runs: SmallVec<[&Run; 16]> = self.runs.iter().filter(counts).collect();
-        runs.sort_by_key(|run| run.last.epoch);
+        sort::by_key(&mut runs, |run| run.last.epoch);
         let assigned = self.winner().and_then(|winner| winner.value.as_deref());
         let assigned = assigned.map(Bytes::from_slice);
         runs.chunk_by(|a, b| a.last.epoch == b.last.epoch).fold(assigned, Run::apply_all)

@@ -1,5 +1,6 @@
 //! [`Registers`]: what PFADD and PFMERGE have raised in a HyperLogLog.
 
+use ferrokit_primitives::sort;
 use ferrokit_redis::hyperloglog::{HyperLogLog, REGISTERS, View};
 
 use super::Bytes;
@@ -38,7 +39,7 @@ impl Registers {
     /// A register that does not rise in `next` must have been removed in between.
     pub(super) fn followed_by(&self, next: &Self) -> Self {
         let mut all = [&self.0[..], &next.0[..]].concat();
-        all.sort_by_key(|raised| raised.index);
+        sort::by_key(&mut all, |raised| raised.index);
         all.dedup_by(|later, kept| {
             if later.index == kept.index {
                 kept.repeats = kept.repeats.wrapping_add(u64::from(later.number <= kept.number));

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ferrokit_primitives::sort;
 use ferrokit_redis::Refusal;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
@@ -124,7 +125,7 @@ impl Primary {
         let (mut own, own_shards) = own?;
         let (mut other, other_shards) = other?;
         let mut speakers = [&mut own, &mut other];
-        speakers.sort_by(|one, other| one.peer.name.cmp(&other.peer.name));
+        sort::by(&mut speakers, |one, other| one.peer.name.cmp(&other.peer.name));
         for speaker in speakers {
             speaker.connection.input.silence_max = LOCK_WAIT_MAX;
             speaker.ask(Message::Lock).await?;
@@ -149,7 +150,9 @@ impl Primary {
         let mut meetings = self.meet_all(addresses.map(|address| (address, "")).collect()).await;
         meetings.push(first);
         meetings.retain(|meeting| meeting.peer.name == name && !meeting.peer.slots.is_empty());
-        meetings.sort_by_key(|meeting| (meeting.peer.has_peers(), meeting.peer.slots.contains(0)));
+        sort::by_key(&mut meetings, |meeting| {
+            (meeting.peer.has_peers(), meeting.peer.slots.contains(0))
+        });
         let speaker = meetings.pop();
         let speaker =
             speaker.ok_or_else(|| failure(format!("no primary of region {name} answers")))?;

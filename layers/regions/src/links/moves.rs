@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use ferrokit_primitives::sort;
+
 use super::Primary;
 use crate::Result;
 use crate::state::{Record, failure};
@@ -52,7 +54,7 @@ fn prepare(target: &mut Record, source: &Record) -> Result<()> {
     target.hearing.inherit(&source.hearing);
     target.has_expired_early |= source.has_expired_early;
     target.merging.extend_from_slice(&source.merging);
-    target.merging.sort();
+    sort::ascending(&mut target.merging);
     target.merging.dedup();
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! What a region needs from its server.
 
 use async_trait::async_trait;
+use ferrokit_primitives::sort;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::Result;
@@ -33,7 +34,7 @@ impl Servers {
     pub(super) fn addresses(&self) -> Vec<String> {
         let all = self.primaries.iter().chain(&self.replicas).chain([&self.own]);
         let mut addresses: Vec<String> = all.filter(|it| !it.is_empty()).cloned().collect();
-        addresses.sort();
+        sort::ascending(&mut addresses);
         addresses.dedup();
         addresses
     }

@@ -6,6 +6,8 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use ferrokit_primitives::sort;
+
 use super::link::Link;
 use super::message::Greeting;
 use super::primary::State;
@@ -37,7 +39,9 @@ pub(super) fn plan(state: &State, copied: &[Part]) -> Result<Plan> {
     let round = links.iter().map(|it| it.peer.data_round()).fold(record.mesh.founded, Round::max);
     let mut live = links.clone();
     live.retain(|link| link.peer.is_live() && !link.peer.round.is_outdated_by(round));
-    live.sort_by_key(|link| Reverse((link.peer.scope.covers(&record.scope), link.peer.round)));
+    sort::by_key(&mut live, |link| {
+        Reverse((link.peer.scope.covers(&record.scope), link.peer.round))
+    });
     let mut parts = copied.to_vec();
     let mut sources = Vec::new();
     for link in live {

@@ -1,6 +1,7 @@
 //! The keys that a region shares.
 
 use ferrokit_engine::KeyspaceId;
+use ferrokit_primitives::sort;
 use ferrokit_redis::shared::SharedKeys;
 use ferrokit_redis::store::DATABASES;
 
@@ -91,7 +92,7 @@ impl Scope {
         if databases == 0 || prefixes.is_empty() {
             return Self::default();
         }
-        prefixes.sort();
+        sort::ascending(&mut prefixes);
         prefixes.dedup_by(|longer, shorter| longer.starts_with(shorter));
         Self { databases, prefixes }
     }

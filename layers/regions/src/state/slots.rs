@@ -2,6 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use ferrokit_primitives::sort;
+
 use super::wire::Wire;
 
 const SLOTS: u64 = 16_384;
@@ -22,7 +24,7 @@ impl Slots {
     /// Returns the slots of some ranges.
     pub fn from_ranges(ranges: &[RangeInclusive<u16>]) -> Self {
         let mut ranges = ranges.to_vec();
-        ranges.sort_by_key(|range| *range.start());
+        sort::by_key(&mut ranges, |range| *range.start());
         let mut bounds: Vec<u64> = Vec::new();
         for range in ranges {
             let start = u64::from(*range.start());
@@ -73,7 +75,7 @@ impl Slots {
 
     fn combine(&self, other: &Self, keeps: fn(bool, bool) -> bool) -> Self {
         let mut bounds = [self.bounds.as_slice(), &other.bounds].concat();
-        bounds.sort_unstable();
+        sort::ascending(&mut bounds);
         let mut was_inside = false;
         bounds.retain(|bound| {
             let is_inside = keeps(self.has(*bound), other.has(*bound));

@@ -2,6 +2,8 @@
 //!
 //! Each possible first move is completed greedily, and the cheapest whole order wins.
 
+use ferrokit_primitives::sort;
+
 use super::access::{Access, Element, SEEK_COST};
 use super::assumptions::COUNT_MIN;
 use super::formula::Slot;
@@ -65,7 +67,7 @@ impl<'a> Search<'a> {
         let is_bound = vec![false; self.shape.slot_count];
         let empty = Order { moves: Vec::new(), rows, cost: 0.0, is_bound };
         let mut firsts = self.options(&empty);
-        firsts.sort_by(Estimate::compare);
+        sort::by(&mut firsts, Estimate::compare);
         firsts.truncate(1 + EFFORT_MAX / (1 + self.shape.slot_count));
         let mut best: Option<Order<'_>> = None;
         for first in firsts {
@@ -211,7 +213,7 @@ impl<'a> Search<'a> {
         let new = slots.iter().filter(|slot| !self.is_bound(order, **slot));
         let mut readers: Vec<_> =
             new.flat_map(|slot| &self.readers[slot - self.shape.first_slot]).copied().collect();
-        readers.sort_unstable();
+        sort::ascending(&mut readers);
         readers.dedup();
         for index in readers.into_iter().filter(|index| !solved.contains(index)) {
             let predicate = &self.shape.predicates[index];

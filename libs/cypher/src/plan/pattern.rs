@@ -4,6 +4,7 @@ use std::mem::take;
 use std::ptr;
 use std::sync::Arc;
 
+use ferrokit_primitives::sort;
 use foldhash::HashMap;
 
 use super::effects::Parts;
@@ -156,7 +157,7 @@ impl Planner<'_> {
             self.add_conjuncts(&mut shape, filter)?;
         }
         for node in &mut shape.nodes {
-            node.labels.sort_by_key(|(label, count)| (*count as u64, *label));
+            sort::by_key(&mut node.labels, |(label, count)| (*count as u64, *label));
             node.labels.dedup();
         }
         Ok(shape)

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use ferrokit_module::store::Store;
 use ferrokit_module::{End, Result};
+use ferrokit_primitives::sort;
 
 use super::change::{Step, is_repetition};
 use crate::aggregate::{Aggregator, Bucket, Neighbours, Summary};
@@ -175,7 +176,7 @@ impl Performance<'_, '_> {
             // A bucket that has partly expired is better left as it is.
             changed.extend(neighbours.filter(|bucket| bucket.start >= cutoff));
         }
-        changed.sort_unstable_by_key(|bucket| bucket.start);
+        sort::by_key(&mut changed, |bucket| bucket.start);
         changed.dedup();
         let Some(newest) = self.writer.state.header.newest else { return Ok(()) };
         for bucket in changed {

@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use ferrokit_engine::{CheckpointInfo, Error, ErrorKind, Op, Result, block_on};
+use ferrokit_primitives::sort;
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{File, OpenMode, Progress, identity, replace_file};
 
@@ -247,7 +248,7 @@ fn begin_copying(tiers: &Tiers, directory: &str, checkpoint: Arc<Checkpoint>) ->
     let info = CheckpointInfo { sequence: None, bytes: 0, written_bytes: 0, files: 2 };
     let segments = (facts.begin_page..facts.end_page).map(|page| tiers.segments.segment_of(page));
     let mut segments: VecDeque<u64> = segments.collect();
-    segments.make_contiguous().sort_unstable();
+    sort::ascending(segments.make_contiguous());
     let mut last = None;
     segments.retain(|segment| last.replace(*segment) != Some(*segment));
     let mut copying = Copying {

@@ -1,5 +1,6 @@
 //! The variables that a part of a query can see.
 
+use ferrokit_primitives::sort;
 use foldhash::HashMap;
 
 use super::semantic;
@@ -63,7 +64,7 @@ impl Scope {
     pub(super) fn names(&self) -> Vec<Name> {
         let visible = self.frames[self.hidden..].iter();
         let mut names: Vec<Name> = visible.flat_map(|frame| frame.keys().cloned()).collect();
-        names.sort_unstable();
+        sort::ascending(&mut names);
         names.dedup();
         names
     }

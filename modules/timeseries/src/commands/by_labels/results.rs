@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferrokit_module::{Reply, Result};
+use ferrokit_primitives::sort;
 
 use super::found::Found;
 use super::request::{Form, Request, Shown};
@@ -100,7 +101,7 @@ impl<'r> Results<'r> {
         let mut pacer = Pacer::default();
         entries(reply, self.groups.len());
         for (value, mut group) in self.groups {
-            group.keys.sort_unstable();
+            sort::ascending(&mut group.keys);
             let name = [label, b"=", &value].concat();
             if is_resp3(reply) {
                 entry(reply, &name, 4);
