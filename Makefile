@@ -9,7 +9,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 
 # The programs under test. If you name others, as in `make redis-files SERVER=...`, nothing is built.
 SERVER = $(TARGET)/debug/ferrokit-server
-CORE_SERVER = $(TARGET)/debug/ferrokit-core-server
+LITE_SERVER = $(TARGET)/debug/ferrokit-server-lite
 NODE = $(TARGET)/debug/ferrokit-node
 
 # Cargo builds anew for each selection of packages and features. So the steps share these three.
@@ -89,7 +89,7 @@ rustdoc: ## the documentation of all crates
 build: ## the tests, examples and programs
 	cargo test $(WORKSPACE) --no-run
 
-$(addprefix $(TARGET)/debug/ferrokit-,server core-server node): build ;
+$(addprefix $(TARGET)/debug/ferrokit-,server server-lite node): build ;
 
 test: ## the README's test command: default features, few seeds and crash points
 	cargo test --workspace --locked
@@ -168,8 +168,8 @@ miri: ## Miri on the unsafe code
 redis-suite: $(SERVER) ## Redis' own tests, on hybridlog
 	scripts/redis-suite --server $(SERVER) --jobs 4 --engine hybridlog
 
-redis-suite-core: $(CORE_SERVER) ## the same against the server without modules and features
-	scripts/redis-suite --server $(CORE_SERVER) --jobs 4 --engine hybridlog
+redis-suite-lite: $(LITE_SERVER) ## the same against the server without modules and features
+	scripts/redis-suite --server $(LITE_SERVER) --jobs 4 --engine hybridlog
 
 redis-suite-engines: $(SERVER) ## the quicker of those tests, on memory, lsm and dash
 	scripts/redis-suite --server $(SERVER) --jobs 4 --quick --engine memory

@@ -4,7 +4,7 @@
 //! sockets.
 //!
 //! The crate also has the texts that the protocol shares with the data model: error replies
-//! ([`refusal`]) and numbers ([`integer`], [`score`]).
+//! ([`refusal`]) and numbers ([`integer`], [`score`]). [`slot_of`] gives the hash slot of a key.
 
 #![forbid(unsafe_code)]
 
@@ -17,6 +17,7 @@ mod parse;
 pub mod refusal;
 mod reply;
 pub mod score;
+mod slot;
 mod values;
 mod words;
 
@@ -27,5 +28,6 @@ pub use lookahead::Lookahead;
 pub use ordered_replies::{OrderedReplies, ReplySegment};
 pub use parse::{ParseLimits, Parsed, ProtocolError, parse, parse_within};
 pub use reply::{Protocol, Reply};
+pub use slot::{SLOTS, Slot, SlotSet, slot_of};
 pub use values::shown;
 pub use words::split_line;

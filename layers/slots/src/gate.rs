@@ -95,6 +95,11 @@ pub struct Gate {
 }
 
 impl View {
+    /// Whether this server is the primary of a shard that has slots.
+    pub fn leads_slots(&self) -> bool {
+        self.map.shard_led_by(self.node).is_some_and(|shard| !shard.slot_bounds.is_empty())
+    }
+
     pub(crate) fn owners_in(map: &SlotMap) -> Arc<[u64]> {
         let mut owners = vec![0; SLOTS];
         for shard in map.shards.values() {

@@ -7,7 +7,6 @@
 //! | module | subject |
 //! |---|---|
 //! | [`wire`] | the messages, as they are sent and stored |
-//! | `slot` | the slot of a key; sets of slots |
 //! | `map` | questions to the map |
 //! | `holdings` | which slots a store has, and where their keys come from |
 //! | `gate` | whether this server may serve a slot now |
@@ -27,7 +26,6 @@ mod leader;
 mod map;
 #[cfg(test)]
 mod simulation;
-mod slot;
 pub mod wire;
 
 use std::ops::RangeInclusive;
@@ -36,9 +34,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub use agent::{Agent, Config, Kept, Restoration};
 pub use data::{Arrival, Backlog, Data, Departure, Duty, Follower, Precision, Volume};
 pub use ferrokit_cluster::{MapError, NodeId};
+pub use ferrokit_protocol::{SLOTS, Slot, SlotSet, slot_of};
 pub use gate::{Gate, Intent, Pass, Route, View};
 pub use map::join_address;
-pub use slot::{SLOTS, Slot, SlotSet, slot_of};
 
 /// The versions of the protocol that this release speaks. A release keeps that of the one before.
 pub const PROTOCOLS: RangeInclusive<u32> = 1..=1;

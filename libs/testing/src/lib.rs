@@ -13,6 +13,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod generated_page;
 mod sample;
 mod skips;
 mod wait;

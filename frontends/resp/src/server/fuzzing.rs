@@ -5,18 +5,21 @@ use std::sync::Arc;
 use ferrokit_engine::Result;
 use ferrokit_protocol::{Arguments, Parsed, Reply, parse};
 use ferrokit_redis::Tally;
+use ferrokit_redis::replica::Applier;
+use ferrokit_server_core::clients::client::{Client, Endpoints};
+use ferrokit_server_core::commands::importing::Import;
+use ferrokit_server_core::commands::{self, Caller, Scratch, Services, Session, Sharing, metering};
+use ferrokit_server_core::configuration::config::Config;
+use ferrokit_server_core::persistence::opening;
+use ferrokit_server_replication::links::append_only::{self, Replay};
+use ferrokit_server_replication::state::framing::Deframer;
+use ferrokit_server_replication::state::message::{
+    FROM_PRIMARY_BYTES_MAX, FromPrimary, FromReplica,
+};
 use ferrokit_storage::sim::SimMachine;
 
-use crate::clients::client::{Client, Endpoints};
-use crate::commands::importing::Import;
-use crate::commands::{self, Caller, Scratch, Services, Session, Sharing, metering};
-use crate::configuration::config::Config;
-use crate::links::append_only::{self, Replay};
-use crate::network::listening::Listening;
-use crate::persistence::opening;
-use crate::replication::framing::Deframer;
-use crate::replication::message::{FROM_PRIMARY_BYTES_MAX, FromPrimary, FromReplica};
-use ferrokit_redis::replica::Applier;
+use super::features::{self, AllFeatures};
+use crate::bundled::with_bundled;
 
 /// The longest string.
 const STRING_BYTES_MAX: &str = "1mb";
@@ -42,8 +45,8 @@ impl Commands {
         let config = Config::default();
         config.settings.set("engine", opening::PLACEHOLDER_URL)?;
         config.settings.set("proto-max-bulk-len", STRING_BYTES_MAX)?;
-        let services = Arc::new(Services::new(&host, &config, Listening::nowhere(1), Vec::new())?);
-        services.open(opening::Opening::default(), |_| Ok(()), || Ok(()))?;
+        let services = Services::offline(&host, &config, &AllFeatures::default(), Vec::new())?;
+        services.open(opening::Opening::default())?;
         let ends = Endpoints::nowhere();
         let client = Client::new(1, ends, 0, Arc::clone(&services.settings), REPLY_BYTES_MAX);
         let session = Session::new(&services, Arc::new(client), 0);
@@ -78,7 +81,8 @@ impl Commands {
         let mut deframer = Deframer::new(FROM_PRIMARY_BYTES_MAX)?;
         let mut input = stream;
         let framed = std::iter::from_fn(|| deframer.next(&mut input).ok()?);
-        let Services { host, persistence, .. } = &*self.services;
+        let host = &self.services.host;
+        let persistence = &self.services.persistence;
         let store = persistence.store();
         let _applier = Applier::begin();
         host.wait(store.become_replica());
@@ -100,7 +104,11 @@ impl Commands {
 
     /// The names of all commands; those of subcommands with `|` in between.
     pub fn names() -> Vec<&'static str> {
-        commands::names()
+        features::registry(with_bundled(Vec::new()))
+            .entries()
+            .iter()
+            .map(|entry| entry.name)
+            .collect()
     }
 
     /// Runs a request and returns its reply. The reply is empty if `request` is no whole request,

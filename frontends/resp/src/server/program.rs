@@ -1,182 +1,68 @@
-//! The program `ferrokit-server`, with or without further modules.
+//! The program `ferrokit-server`: a server, or the tool that its first argument names.
 
-use std::io::{ErrorKind, Read, Write};
-use std::os::unix::ffi::OsStringExt;
-use std::pin::pin;
+use std::ffi::OsString;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::rc::Rc;
 
-use ferrokit_engine::{Error, Result};
-use ferrokit_engines::EngineInfo;
 use ferrokit_module::Module;
-use ferrokit_service::signals::{Signals, Stop};
-use ferrokit_storage::Host;
+use ferrokit_server_core::commands::seams::Program;
+use ferrokit_server_core::server::program;
+use ferrokit_server_tools::{TOOLS, Tool};
 
-use super::supervisor::Supervisor;
-use super::{Server, StopSignal, background, tools};
-use crate::configuration::cli::{self, Invocation};
-use crate::configuration::config::Config;
-use crate::configuration::logs::Logs;
-use crate::configuration::start_up;
+use super::features::AllFeatures;
+use crate::bundled::with_bundled;
 
-/// The log says that the engine is being opened if that takes longer than this.
-const LOG_OPENING_AFTER: Duration = Duration::from_secs(1);
+/// The tools that start a whole server.
+const DEMOS: &[Tool] = &[
+    #[cfg(feature = "studio")]
+    super::demo::TOOL,
+];
+
+const CLIENTS: &[Client] = &[
+    #[cfg(feature = "terminal")]
+    Client {
+        name: "cli",
+        summary: "Sends commands to a server, with completion and history",
+        run: ferrokit_terminal::cli,
+    },
+    #[cfg(feature = "terminal")]
+    Client { name: "top", summary: "Shows what a server does", run: ferrokit_terminal::top },
+    #[cfg(feature = "terminal")]
+    Client {
+        name: "graph-load",
+        summary: "Loads CSV files of nodes and edges into a graph",
+        run: ferrokit_terminal::graph_load,
+    },
+];
+
+/// A tool that reads all its arguments itself: it has those of `redis-cli`, where `-h` is the host.
+pub(super) struct Client {
+    name: &'static str,
+    summary: &'static str,
+    pub(super) run: fn(Vec<OsString>) -> ExitCode,
+}
 
 /// Reads the command line, and runs a server with these modules until it is asked to stop. A
 /// program calls it through [`main!`](crate::main).
 pub fn run(modules: Vec<Module>) -> ExitCode {
-    let arguments: Vec<Vec<u8>> = std::env::args_os().skip(1).map(OsStringExt::into_vec).collect();
-    if let Some(client) = tools::client_named_by(&arguments) {
+    let arguments = program::arguments();
+    let is_named = |name: &str| arguments.first().is_some_and(|first| first == name.as_bytes());
+    if let Some(client) = CLIENTS.iter().find(|client| is_named(client.name)) {
         return (client.run)(std::env::args_os().skip(2).collect());
     }
-    let outcome = match tools::named_by(&arguments) {
-        Some((tool, rest)) => tool.start(rest, modules),
-        None => run_server(&arguments, modules).map(|()| ExitCode::SUCCESS),
+    let features: Rc<dyn Program> = Rc::new(AllFeatures::beside(&modules));
+    let modules = with_bundled(modules);
+    let Some(tool) = DEMOS.iter().chain(TOOLS).find(|tool| is_named(tool.name)) else {
+        return program::run(&*features, modules);
     };
-    match outcome {
-        Ok(code) => code,
-        Err(error) => {
-            // If standard error is closed, the exit code still tells.
-            let _ = writeln!(std::io::stderr(), "ferrokit-server: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    let outcome = tool.start(Rc::clone(&features), &arguments[1..], modules);
+    outcome.unwrap_or_else(|error| program::fail(&*features, &error))
 }
 
-fn run_server(arguments: &[Vec<u8>], modules: Vec<Module>) -> Result<()> {
-    match cli::parse(arguments)? {
-        Invocation::Help => {
-            show(&format!("{}\n{}", cli::command().render_long_help(), tools::list()))
-        }
-        Invocation::Version => show(&format!("ferrokit-server {}\n", env!("CARGO_PKG_VERSION"))),
-        Invocation::Engines => show(&list_engines()),
-        Invocation::Serve(line) => serve(&line, modules),
-    }
-}
-
-/// Writes to standard output. The reader may close it early, as `--help | head` does.
-pub(super) fn show(text: &str) -> Result<()> {
-    let mut output = std::io::stdout().lock();
-    match output.write_all(text.as_bytes()).and_then(|()| output.flush()) {
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
-            Err(Error::io("standard output", error))
-        }
-        _ => Ok(()),
-    }
-}
-
-fn list_engines() -> String {
-    let line = |engine: &EngineInfo| {
-        format!("{:<10} {} ({})\n", engine.name, engine.description, engine.example)
-    };
-    ferrokit_engines::engines().map(line).collect()
-}
-
-/// Reads standard input, if the command line says that it has parameters.
-pub(super) fn parameters_on_input(line: &cli::CommandLine) -> Result<Vec<u8>> {
-    let mut input = Vec::new();
-    if line.reads_input {
-        std::io::stdin()
-            .read_to_end(&mut input)
-            .map_err(|error| Error::io("standard input", error))?;
-    }
-    Ok(input)
-}
-
-/// Reads all parameters, and enters `dir`.
-pub(super) fn configure(line: &cli::CommandLine, input: &[u8]) -> Result<Config> {
-    // A variable that is not UTF-8 is no parameter.
-    let variables = std::env::vars_os()
-        .filter_map(|(name, it)| Some((name.into_string().ok()?, it.into_string().ok()?)));
-    start_up::configure_with(line, input, variables)
-}
-
-fn serve(line: &cli::CommandLine, modules: Vec<Module>) -> Result<()> {
-    let input = parameters_on_input(line)?;
-    let directory = std::env::current_dir().ok();
-    let config = configure(line, &input)?;
-    if background::enter(&config, directory, &input)? {
-        return Ok(());
-    }
-    let host = Host::system(config.settings.io_backend())?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Error::io("server.start", error))?;
-    // Signals are handled before the server starts, so that from its first reply on a signal ends
-    // it in order.
-    let mut signals = {
-        let _inside = runtime.enter();
-        Signals::new().map_err(|error| Error::io("server.signals", error))?
-    };
-    let mut supervisor = Supervisor::new(&config.settings, &host)?;
-    let server = Server::begin_with(&host, &config, modules, None)?;
-    let opening = opened(&server, &supervisor, &mut signals, &config.logs);
-    if let Some(reason) = runtime.block_on(opening)? {
-        tracing::info!(reason, "stopping before the engine is open");
-        supervisor.stopping();
-        return server.shutdown();
-    }
-    // Scripts wait for this line and take the port from it: the manual promises its beginning.
-    tracing::info!(
-        target: "ferrokit_server",
-        port = server.port(),
-        engine = config.settings.engine_url(),
-        appendfsync = server.appendfsync().name(),
-        io = host.fs.backend(),
-        workers = server.workers(),
-        "ready to accept connections"
-    );
-    supervisor.ready()?;
-    let reason = runtime.block_on(async {
-        loop {
-            let signal = tokio::select! {
-                signal = received(&mut signals, &server, &config.logs) => signal,
-                () = server.shutdown_requested() => return "SHUTDOWN",
-            };
-            if server.prepare_shutdown(signal) {
-                return signal.name();
-            }
-        }
-    });
-    tracing::info!(reason, "stopping");
-    supervisor.stopping();
-    server.shutdown()?;
-    tracing::info!("stopped");
-    Ok(())
-}
-
-/// Waits until the engine is open. Returns the reason if the wait ended early. Until then a signal
-/// ends the server at once, which leaves the engine's files as a crash would.
-async fn opened(
-    server: &Server,
-    supervisor: &Supervisor,
-    signals: &mut Signals,
-    logs: &Logs,
-) -> Result<Option<&'static str>> {
-    let mut opened = pin!(server.opened());
-    let mut is_told = pin!(tokio::time::sleep(LOG_OPENING_AFTER));
-    loop {
-        tokio::select! {
-            opened = &mut opened => return opened.map(|()| None),
-            signal = received(signals, server, logs) => return Ok(Some(signal.name())),
-            () = server.shutdown_requested() => return Ok(Some("SHUTDOWN")),
-            () = &mut is_told, if !is_told.is_elapsed() => {
-                supervisor.loading();
-                tracing::info!(port = server.port(), "the engine is being opened; clients wait");
-            }
-        }
-    }
-}
-
-/// Waits for a signal to stop. SIGHUP reopens the logs and the certificates meanwhile.
-async fn received(signals: &mut Signals, server: &Server, logs: &Logs) -> StopSignal {
-    let reopen = || {
-        logs.reopen();
-        server.reopen_files();
-    };
-    match signals.received(reopen).await {
-        Stop::Terminate => StopSignal::Terminate,
-        Stop::Interrupt => StopSignal::Interrupt,
-    }
+/// The part of `--help` about the tools.
+pub(super) fn list_tools() -> String {
+    let clients = CLIENTS.iter().map(|client| (client.name, client.summary));
+    let all = clients.chain(DEMOS.iter().chain(TOOLS).map(|tool| (tool.name, tool.summary)));
+    let lines = String::from_iter(all.map(|(name, summary)| format!("  {name:<16} {summary}\n")));
+    format!("Tools, each with its own --help:\n{lines}")
 }

@@ -3,17 +3,38 @@
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::Result;
+use ferrokit_server_core::clients::address::Address;
+use ferrokit_server_core::clients::client::Endpoints;
+use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::commands::seams::Feature;
+use ferrokit_server_core::system::lock;
 use ferrokit_studio::{Backend, Options, Studio};
 
-use crate::clients::address::Address;
-use crate::clients::client::Endpoints;
-use crate::commands::Services;
+#[derive(Default)]
+pub(super) struct StudioFeature(Mutex<Option<Studio>>);
+
+impl StudioFeature {
+    pub(super) fn url(&self) -> Option<String> {
+        lock(&self.0).as_ref().map(|studio| studio.url().to_owned())
+    }
+}
+
+impl Feature for StudioFeature {
+    fn listen(&self, server: &Arc<Services>) -> Result<()> {
+        *lock(&self.0) = start(server)?;
+        Ok(())
+    }
+
+    fn stop(&self) {
+        *lock(&self.0) = None;
+    }
+}
 
 /// `None` without a `studio-addr`.
-pub(super) fn start(services: &Arc<Services>) -> Result<Option<Studio>> {
+fn start(services: &Arc<Services>) -> Result<Option<Studio>> {
     let settings = &services.settings;
     let Ok(address) = settings.studio_addr.to_text().parse() else { return Ok(None) };
     let mut options = Options::new(address);

@@ -1,38 +1,49 @@
-//! The server's source lies in rooms, and each room uses only earlier ones.
+//! The source of the server's crates lies in rooms, and each room uses only earlier ones.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// In their order.
-const ROOMS: &[&str] = &[
-    "system",
-    "configuration",
-    "statistics",
-    "access",
-    "clients",
-    "persistence",
-    "scripts",
-    "network",
-    "replication",
-    "cluster",
-    "regions",
-    "pipelines",
-    "tenants",
-    "commands",
-    "links",
-    "delivery",
-    "hosting",
-    "workers",
-    "server",
+use ferrokit_conformance::rooms;
+
+/// Each crate, with its rooms in their order.
+const CRATES: &[(&str, &[&str])] = &[
+    (
+        "core",
+        &[
+            "system",
+            "configuration",
+            "statistics",
+            "access",
+            "clients",
+            "persistence",
+            "scripts",
+            "network",
+            "tenants",
+            "commands",
+            "workers",
+            "server",
+        ],
+    ),
+    ("replication", &["state", "links", "commands", "info", "feature"]),
+    ("regions", &["state", "links", "commands", "info", "metrics", "feature"]),
+    ("cluster", &["state", "forwarding", "routing", "agent", "commands", "shard", "feature"]),
+    ("federation", &["upstream", "prefixes", "info", "metrics", "feature"]),
+    ("feeds", &["cdc", "pipelines", "delivery", "commands", "feature"]),
+    ("tenants", &["hosting", "importing", "commands", "metrics", "feature"]),
 ];
+
+fn directory(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../server").join(name)
+}
 
 #[test]
 fn a_room_uses_only_earlier_ones() {
-    ferrokit_conformance::rooms::check(env!("CARGO_MANIFEST_DIR"), ROOMS);
+    CRATES.iter().for_each(|(name, order)| rooms::check(directory(name), order));
 }
 
 /// On a worker that waits in its ring, tokio's function would keep the other clients waiting.
 #[test]
 fn long_jobs_pause_by_next_round() {
-    let users = ferrokit_conformance::rooms::files_with(env!("CARGO_MANIFEST_DIR"), "yield_now");
-    assert_eq!(users, [Path::new("system/rounds.rs")]);
+    let names = CRATES.iter().map(|(name, _)| *name).chain(["tools", "lite", "../frontends/resp"]);
+    let users = names.flat_map(|name| rooms::files_with(directory(name), "yield_now"));
+    assert_eq!(Vec::from_iter(users), [Path::new("system/rounds.rs")]);
 }

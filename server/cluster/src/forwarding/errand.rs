@@ -1,0 +1,140 @@
+//! [`Errand`]: a request in parts, and how their replies become one.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use ferrokit_module::Gather;
+use ferrokit_protocol::{Reply, parse_integer};
+use ferrokit_server_core::network::outbound::push_request;
+use ferrokit_server_core::scripts::Script;
+use ferrokit_slots::{NodeId, Slot};
+
+/// What other servers do for one request.
+pub struct Errand {
+    pub parts: Vec<Part>,
+    pub(crate) merge: Merge,
+    pub writes: bool,
+    /// It may wait for as long as its client does.
+    pub(crate) may_block: bool,
+    /// Present if the one part goes to every shard. It then makes the reply.
+    pub(crate) gather: Mutex<Option<Gather>>,
+    /// Such a part also goes to the shards without slots, whose answers do not count.
+    pub(crate) reaches_empty_shards: bool,
+}
+
+/// The commands for one server. The reply of the last one counts.
+pub struct Part {
+    pub target: Target,
+    pub requests: Vec<u8>,
+    pub count: usize,
+    /// The scripts that they name by their digests.
+    pub scripts: Vec<Arc<Script>>,
+    /// The place of each of its keys among those of the whole request.
+    pub places: Vec<usize>,
+}
+
+#[derive(Clone, Copy)]
+pub enum Target {
+    Slot(Slot),
+    Server(NodeId),
+    Shard(u64),
+}
+
+/// How the replies of the parts become one. An error among them is the reply in any case.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Merge {
+    /// They are all the same, or there is only one.
+    Any,
+    Sum,
+    /// The least answer to a WAIT for so many replicas.
+    Wait(i64),
+    /// The least answer to a REGION WAIT for so many regions.
+    RegionWait(i64),
+    /// Each is an array with a string or null for each key.
+    ByKey,
+    /// The one part begins to watch keys.
+    Watch,
+    /// The one part is a transaction.
+    Exec,
+}
+
+impl Part {
+    pub fn new(target: Target) -> Self {
+        Self { target, requests: Vec::new(), count: 0, scripts: Vec::new(), places: Vec::new() }
+    }
+
+    /// The same requests for another target.
+    pub(super) fn sent_to(&self, target: Target) -> Self {
+        Self { requests: self.requests.clone(), count: self.count, ..Self::new(target) }
+    }
+
+    pub fn with<'w>(mut self, words: impl IntoIterator<Item = &'w [u8]>) -> Self {
+        push_request(&mut self.requests, &words.into_iter().collect::<Vec<_>>());
+        self.count += 1;
+        self
+    }
+}
+
+/// Takes a line from the front, and returns the number behind its first byte.
+pub fn take_header(bytes: &mut &[u8]) -> Option<i64> {
+    let line = bytes.split_off(..=bytes.iter().position(|byte| *byte == b'\n')?)?;
+    parse_integer(line.get(1..)?.trim_ascii_end())
+}
+
+pub fn take_string<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
+    let len = usize::try_from(take_header(bytes)?).ok()?;
+    bytes.split_off(..len.checked_add(2)?)?.get(..len)
+}
+
+impl Errand {
+    pub fn new(parts: Vec<Part>, merge: Merge, writes: bool) -> Self {
+        Self {
+            parts,
+            merge,
+            writes,
+            may_block: false,
+            gather: Mutex::default(),
+            reaches_empty_shards: false,
+        }
+    }
+
+    pub(super) fn take_gather(&self) -> Option<Gather> {
+        self.gather.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    pub(crate) fn is_wait(&self) -> bool {
+        matches!(self.merge, Merge::Wait(_))
+    }
+
+    pub(super) fn is_region_wait(&self) -> bool {
+        matches!(self.merge, Merge::RegionWait(_))
+    }
+
+    /// Whether it is a wait that has got the replicas or the regions that it asks for.
+    pub(super) fn confirms_writes(&self, replies: &[Vec<u8>]) -> bool {
+        let (Merge::Wait(wanted) | Merge::RegionWait(wanted)) = self.merge else { return false };
+        replies.iter().all(|reply| take_header(&mut reply.as_slice()) >= Some(wanted.max(1)))
+    }
+
+    pub(super) fn merge(&self, replies: &[Vec<u8>], reply: &mut Reply) {
+        if let Some(error) = replies.iter().find(|reply| reply.starts_with(b"-")) {
+            return reply.raw(error);
+        }
+        let numbers = replies.iter().map(|reply| take_header(&mut reply.as_slice()).unwrap_or(0));
+        match self.merge {
+            Merge::Any | Merge::Watch | Merge::Exec => {
+                replies.iter().take(1).for_each(|it| reply.raw(it))
+            }
+            Merge::Sum => reply.integer(numbers.fold(0, i64::saturating_add)),
+            Merge::Wait(_) | Merge::RegionWait(_) => reply.integer(numbers.min().unwrap_or(0)),
+            Merge::ByKey => {
+                let mut values = vec![None; self.parts.iter().map(|part| part.places.len()).sum()];
+                for (part, mut rest) in self.parts.iter().zip(replies.iter().map(Vec::as_slice)) {
+                    take_header(&mut rest);
+                    part.places.iter().for_each(|place| values[*place] = take_string(&mut rest));
+                }
+                reply.array(values.len());
+                values.into_iter().for_each(|value| reply.bulk_or_null(value));
+            }
+        }
+    }
+}

@@ -1,0 +1,265 @@
+//! [`Routing`]: what a session keeps for cluster mode.
+
+use std::cell::Cell;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use ferrokit_module::{Gather, Outcome, Reach};
+use ferrokit_protocol::{Reply, SlotSet};
+use ferrokit_redis::Refusal;
+use ferrokit_server_core::commands::context::{Context, Request};
+use ferrokit_server_core::commands::seams::{Acknowledgers, Progress, Sender, SessionRouter};
+use ferrokit_server_core::commands::{Services, Session};
+use ferrokit_slots::{Intent, Pass, Route, Slot, slot_of};
+
+use super::{decisions, errands};
+use crate::forwarding::errand::Errand;
+use crate::forwarding::{Failure, Forwarder, Origin, scatter};
+use crate::state::{Clustering, owns};
+
+/// Views do not tell when a lease lapses or a hold ends, so a wait looks this often.
+const RECHECK_PERIOD: Duration = Duration::from_millis(20);
+const BLOCKED_RECHECK_PERIOD: Duration = Duration::from_secs(1);
+
+/// The state of a session in cluster mode.
+pub(super) struct Routing {
+    pub(super) cluster: Arc<Clustering>,
+    /// Present while a batch of the client's requests runs.
+    pub(crate) pass: Option<Pass>,
+    /// Those of its last view.
+    serial: u64,
+    tenure: u64,
+    /// The tenure of the first command that has run as the primary, and has not been answered.
+    unconfirmed: Cell<Option<u64>>,
+    /// The same since the last WAIT.
+    unawaited: Option<u64>,
+    /// The last WAIT has found that writes may be lost. Repeating it does not change that.
+    is_in_doubt: bool,
+    /// Present once a request of the client was forwarded.
+    pub forwarder: Option<Box<Forwarder>>,
+    /// The request that the connection forwards after the batch.
+    pub(super) errand: Option<Box<Errand>>,
+}
+
+impl Routing {
+    pub(crate) fn new(cluster: Arc<Clustering>) -> Self {
+        Self {
+            cluster,
+            pass: None,
+            serial: 0,
+            tenure: 0,
+            unconfirmed: Cell::new(None),
+            unawaited: None,
+            is_in_doubt: false,
+            forwarder: None,
+            errand: None,
+        }
+    }
+
+    /// The shard of this server, if another server is its primary.
+    pub(crate) fn shard_as_replica(&self) -> Option<u64> {
+        let pass = self.pass.as_ref()?;
+        pass.shard().filter(|shard| shard.primary != pass.node).map(|shard| shard.id)
+    }
+
+    /// Notes that a command runs as the primary.
+    #[inline]
+    pub(crate) fn note_served(&self, pass: &Pass) {
+        self.unconfirmed.set(self.unconfirmed.get().or(Some(pass.tenure())));
+    }
+
+    /// The tenure of the first command that has run here since the last WAIT.
+    fn first_unawaited(&self) -> Option<u64> {
+        self.unawaited.or(self.unconfirmed.get())
+    }
+
+    pub(crate) fn has_unawaited(&self) -> bool {
+        self.first_unawaited().is_some()
+    }
+
+    /// Whether a failover may have lost a write that has run here since the last WAIT.
+    pub(crate) fn has_lost_tenure(&self) -> bool {
+        self.first_unawaited().is_some_and(|tenure| tenure != self.tenure)
+    }
+}
+
+#[async_trait(?Send)]
+impl SessionRouter for Routing {
+    fn begin(&mut self, worker: usize) {
+        let pass = self.cluster.gate.pass(worker);
+        self.serial = pass.serial;
+        self.tenure = pass.tenure();
+        self.pass = Some(pass);
+    }
+
+    fn end(&mut self) {
+        self.pass = None;
+    }
+
+    fn forget_served(&self) {
+        self.unconfirmed.set(None);
+    }
+
+    fn serial(&self) -> u64 {
+        self.serial
+    }
+
+    fn tenure(&self) -> u64 {
+        self.tenure
+    }
+
+    fn begin_wait(&mut self) -> bool {
+        let here = self.first_unawaited().map(|tenure| tenure == self.tenure);
+        let elsewhere = self.forwarder.as_mut().and_then(|it| it.begin_wait());
+        if here.is_some() || elsewhere.is_some() {
+            self.is_in_doubt = here == Some(false) || elsewhere == Some(false);
+        }
+        if self.is_in_doubt {
+            self.forget_unawaited();
+        }
+        !self.is_in_doubt
+    }
+
+    fn forget_unawaited(&mut self) {
+        self.unawaited = None;
+    }
+
+    fn slot_watched_elsewhere(&self) -> Option<Slot> {
+        self.forwarder.as_ref()?.watched_slot()
+    }
+
+    fn unwatch_elsewhere(&mut self) {
+        self.forwarder.iter_mut().for_each(|forwarder| forwarder.unwatch());
+    }
+
+    fn check(&self, services: &Services, session: &Session, request: Request<'_>) -> Outcome {
+        decisions::check(self, services, session, request)
+    }
+
+    fn is_held(&self, services: &Services, session: &Session, request: Request<'_>) -> bool {
+        decisions::is_held(self, services, session, request)
+    }
+
+    fn is_served(&self, services: &Services, session: &Session, request: Request<'_>) -> bool {
+        decisions::is_served(self, services, session, request)
+    }
+
+    fn is_for_primary(&self, services: &Services, session: &Session, request: Request<'_>) -> bool {
+        errands::shard_for_write(self, services, session, request).is_some()
+    }
+
+    fn replica_scatters(
+        &self,
+        services: &Services,
+        session: &Session,
+        request: Request<'_>,
+    ) -> bool {
+        errands::replica_scatters(self, services, session, request)
+    }
+
+    fn serves_key(&self, session: &Session, key: &[u8]) -> bool {
+        let Some(pass) = &self.pass else { return true };
+        let route =
+            self.cluster.gate.route(pass, slot_of(key), Intent::AnyCopy, session.meter.seen());
+        matches!(route, Route::Here | Route::OnCopy)
+    }
+
+    fn owns(&self, key: &[u8]) -> bool {
+        self.pass.as_ref().is_none_or(|pass| owns(pass, key))
+    }
+
+    fn foreign_slots(&self) -> Option<&SlotSet> {
+        self.pass.as_ref().map(|pass| &pass.foreign)
+    }
+
+    fn confirm(&mut self, services: &Services) -> Option<bool> {
+        let Some(tenure) = self.unconfirmed.get() else { return Some(true) };
+        self.unawaited.get_or_insert(tenure);
+        let is_confirmed = self.cluster.gate.confirms(tenure, services.monotonic())?;
+        self.unconfirmed.set(None);
+        Some(is_confirmed)
+    }
+
+    fn rerouting(&self, was_served: bool) -> Option<Pin<Box<dyn Future<Output = ()>>>> {
+        let serial = self.serial;
+        let period = if was_served { BLOCKED_RECHECK_PERIOD } else { RECHECK_PERIOD };
+        let mut views = self.cluster.gate.subscribe();
+        Some(Box::pin(async move {
+            _ = tokio::time::timeout(period, views.wait_for(|view| view.serial != serial)).await;
+        }))
+    }
+
+    fn forwards(&self, services: &Services, session: &Session) -> bool {
+        errands::is_on(services, session)
+    }
+
+    fn forward(&mut self, cx: &mut Context<'_>, redirection: Refusal) -> Outcome {
+        errands::forward(self, cx, redirection)
+    }
+
+    fn forward_wait(&mut self, cx: &mut Context<'_>, of: Acknowledgers) -> Result<bool, Refusal> {
+        match of {
+            Acknowledgers::Replicas => errands::forward_wait(self, cx),
+            Acknowledgers::Peers => Ok(errands::forward_region_wait(self, cx, cx.args.integer(2)?)),
+        }
+    }
+
+    fn has_forwarded_writes(&self) -> bool {
+        self.forwarder.as_ref().is_some_and(|it| it.has_written())
+    }
+
+    fn reach(&self, cx: &Context<'_>) -> Result<Reach, Refusal> {
+        errands::reach_of(self, cx)
+    }
+
+    fn scatter(&mut self, cx: &mut Context<'_>, gather: Gather, further: &[Vec<u8>]) {
+        errands::scatter(self, cx, gather, further);
+    }
+
+    fn begin_answer(&self, reply: &mut Reply) {
+        self.pass.iter().for_each(|pass| scatter::begin_answer(pass, reply));
+    }
+
+    async fn carry_out(&mut self, sender: &Sender, answer: &mut Reply) -> Progress {
+        let Some(errand) = self.errand.take() else { return Progress::Lost };
+        let Sender { services, client, .. } = sender;
+        let origin = Origin {
+            gate: &self.cluster.gate,
+            clock: &*services.host.env.clock,
+            settings: &services.settings,
+            user: &sender.user.name,
+            protocol: answer.protocol(),
+            reply_bytes_max: services.limits.output_hard_bytes,
+            is_interactive: client.is_of_studio,
+        };
+        // It is taken, so that its links end if this work is dropped.
+        let forwarder = self.forwarder.take();
+        let mut forwarder =
+            forwarder.unwrap_or_else(|| Box::new(Forwarder::of_client(&client.identity().name)));
+        let outcome = forwarder.run(&origin, &errand, answer).await;
+        if errand.is_wait() && !forwarder.has_written() {
+            self.forget_unawaited();
+        }
+        self.forwarder = Some(forwarder);
+        match outcome {
+            Ok(()) => {}
+            Err(Failure::Refused(refusal)) => {
+                let text = refusal.into_text();
+                sender.stats().count_errors(&text, 1);
+                answer.error(&text);
+            }
+            Err(Failure::Lost) => {
+                let client = &client.peer;
+                tracing::warn!(%client, "disconnected: the link broke while its request was forwarded");
+                return Progress::Lost;
+            }
+        }
+        Progress::Done
+    }
+
+    fn close_links(&mut self) {
+        self.forwarder = None;
+    }
+}

@@ -1,0 +1,167 @@
+//! [`invoke`] runs the handler of a request, whatever its origin.
+
+use std::fmt::Display;
+use std::sync::atomic::Ordering;
+
+use ferrokit_module::{Flags, Running};
+use ferrokit_protocol::Reply;
+use ferrokit_redis::Refusal;
+
+use super::admission::{self, Admitted, Rejection};
+use super::context::{Context, Origin, Request};
+use super::effects::Effect;
+use super::entry::{CommandEntry, Handler};
+use super::seams::READ_ONLY;
+use super::session::Modes;
+use super::{
+    large_commands, metering, module_call, redaction, relaying, slot_metering, tracked_reads,
+};
+use crate::access::audit::Event;
+use crate::clients::monitor;
+
+/// Runs the handler, and writes its reply or its refusal.
+pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
+    let entry = cx.entry;
+    let mark = cx.reply.mark();
+    if cx.session.modes.intersects(Modes::TRACKING | Modes::SLOT_METERING) {
+        slot_metering::begin(cx);
+        if cx.session.modes.contains(Modes::TRACKING) {
+            tracked_reads::remember(cx);
+        }
+    }
+    // Monitors see a script before its commands.
+    if entry.script.is_some() && cx.services.clients.monitors.any() {
+        show_to_monitors(cx, cx.request());
+    }
+    if relaying::may_read_feed(cx) {
+        Box::pin(relaying::catch_up(cx)).await;
+    }
+    let began = metering::begin(cx);
+    let mut outcome = match entry.handler(admitted) {
+        handler if cx.session.rules.current.is_some() => start_under_rules(cx, handler).await,
+        Handler::Immediate(handler) => handler(cx),
+        Handler::Async(handler) => handler.start(cx).await,
+        Handler::Module(handler) => Box::pin(module_call::run(cx, &**handler)).await,
+        Handler::Container => Err(Refusal::wrong_arity(entry.name)),
+    };
+    if cx.scratch.is_run_declined {
+        return;
+    }
+    if cx.reply.has_overflowed() {
+        match cx.origin {
+            // The requests run again, fewer at a time.
+            Origin::Run(2..) if entry.flags.contains(Flags::READONLY) => return,
+            Origin::Script(_) => {
+                cx.reply.recover(mark);
+                outcome = Err(Refusal::text("ERR the reply is too large for a script"));
+            }
+            _ => {}
+        }
+    }
+    metering::end(cx, began, &outcome);
+    large_commands::note(cx, mark);
+    if entry.is_audited() && cx.services.access.audit.is_on() {
+        audit(cx, cx.request(), outcome.is_ok());
+    }
+    if let Err(refusal) = outcome {
+        fail(cx, mark, refusal);
+    }
+    if cx.services.clients.monitors.any() && !entry.flags.contains(Flags::SKIP_MONITOR) {
+        show_to_monitors(cx, cx.request());
+    }
+}
+
+#[inline(never)]
+fn start_under_rules<'a>(cx: &'a mut Context<'_>, handler: &'a Handler) -> Running<'a> {
+    match cx.session.rules.current.clone() {
+        Some(rules) => rules.run(cx, handler),
+        None => call(cx, handler),
+    }
+}
+
+/// Runs only the handler.
+pub fn call<'a>(cx: &'a mut Context<'_>, handler: &'a Handler) -> Running<'a> {
+    match handler {
+        Handler::Immediate(handler) => Box::pin(async move { handler(cx) }),
+        Handler::Async(handler) => handler.start(cx),
+        Handler::Module(handler) => Box::pin(module_call::run(cx, &**handler)),
+        Handler::Container => Box::pin(async move { Err(Refusal::wrong_arity(cx.entry.name)) }),
+    }
+}
+
+/// Tells the audit log and the monitors of a queued command that goes to another server.
+pub fn note_forwarded(cx: &mut Context<'_>, request: Request<'_>) {
+    if request.entry.is_audited() && cx.services.access.audit.is_on() {
+        audit(cx, request, true);
+    }
+    if cx.services.clients.monitors.any() {
+        show_to_monitors(cx, request);
+    }
+}
+
+/// Admits a request that needs no further step, and invokes it.
+pub(super) async fn admit_and_invoke(cx: &mut Context<'_>) {
+    match admission::admit(cx.services, cx.session, cx.request()) {
+        Ok(admitted) => invoke(cx, admitted).await,
+        Err(rejection) => {
+            let effect = reject(cx.reply, Some(cx.entry), rejection);
+            cx.record(effect);
+        }
+    }
+}
+
+/// Answers a request that is refused before it runs. Returns what the statistics must count.
+#[cold]
+pub(super) fn reject(
+    reply: &mut Reply,
+    entry: Option<&CommandEntry>,
+    rejection: Rejection,
+) -> Effect {
+    let text = rejection.refusal.into_text();
+    reply.error(&text);
+    Effect::Rejected(entry.map(|entry| entry.number), text, rejection.denial)
+}
+
+/// Replaces what a handler has written since `mark` by its refusal.
+#[cold]
+fn fail(cx: &mut Context<'_>, mark: usize, refusal: Refusal) {
+    cx.services.persistence.note_refusal(&refusal);
+    // The write was admitted just before the server became a replica.
+    let is_late = cx.services.store().is_replica()
+        && !cx.session.modes.contains(Modes::APPLIES)
+        && cx.entry.flags.contains(Flags::WRITE)
+        && !cx.session.routing.replica_scatters(cx.services, cx.session, cx.request());
+    let text = if is_late { READ_ONLY } else { refusal }.into_text();
+    // A script may expect an error.
+    if !cx.origin.is_script() {
+        cx.session.note_failure(&text);
+    }
+    cx.reply.rewind(mark);
+    for _ in 0..cx.calls() {
+        cx.reply.error(&text);
+        cx.record(Effect::Failed(cx.entry.number, text.clone()));
+    }
+}
+
+#[cold]
+fn audit(cx: &mut Context<'_>, request: Request<'_>, has_succeeded: bool) {
+    let arguments = redaction::arguments(cx.session, request.entry, request.args);
+    cx.record(Effect::Audit(Event::command(arguments, has_succeeded)));
+}
+
+/// Administrative commands and passwords are not shown.
+#[cold]
+fn show_to_monitors(cx: &mut Context<'_>, request: Request<'_>) {
+    let client = &cx.session.client;
+    let origin: &dyn Display = match request.origin {
+        _ if request.entry.flags.contains(Flags::ADMIN) => return,
+        // A retry was shown when it came, and a run began before the monitor did.
+        Origin::Retry | Origin::Run(_) => return,
+        Origin::Script(_) => &"lua",
+        Origin::Client | Origin::Exec => &client.peer,
+    };
+    let arguments = redaction::arguments(cx.session, request.entry, request.args);
+    let database = client.database.load(Ordering::Relaxed);
+    let line = monitor::line(cx.services.host.env.clock.now(), database, origin, arguments);
+    cx.record(Effect::MonitorLine(line));
+}

@@ -1,0 +1,221 @@
+//! [`Services`]: the rooms that commands act on.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferrokit_engine::{Error, Result};
+use ferrokit_module::Module;
+use ferrokit_redis::Store;
+use ferrokit_storage::Host;
+
+use super::builtin;
+use super::registry::Registry;
+use super::seams::{Assembly, Feature, NewRules, ReplicaSet, RoleFlags, Router, RulesVersion};
+use super::tenancy::{AwakeTenants, Tenancy};
+use crate::access::AccessControl;
+use crate::clients::Clients;
+use crate::clients::pause::Pause;
+use crate::commands::seams::Program;
+use crate::configuration::config::{Config, Limits};
+use crate::configuration::logs::Logs;
+use crate::configuration::settings::Settings;
+use crate::configuration::settings::shutdown_flags::ShutdownFlags;
+use crate::network::listening::Listening;
+use crate::persistence::Persistence;
+use crate::persistence::opening::Opening;
+use crate::scripts::{self, Libraries, Scripts};
+use crate::statistics::Statistics;
+use crate::system::Instance;
+use crate::tenants::Catalog;
+
+/// What the commands of one [tenant](super::tenancy) act on: the state of each room that comes before
+/// them. No room can reach another one through it.
+pub struct Services {
+    pub(super) shared: Shared,
+    pub settings: Arc<Settings>,
+    pub statistics: Arc<Statistics>,
+    pub clients: Clients,
+    pub persistence: Persistence,
+    pub scripts: Scripts,
+    pub(crate) idle_links: crate::network::outbound::IdleLinks,
+    /// `None` for the default tenant.
+    pub tenancy: Option<Tenancy>,
+}
+
+/// What all tenants of a server have in common.
+#[derive(Clone)]
+pub struct Shared {
+    pub host: Host,
+    pub instance: Arc<Instance>,
+    pub limits: Limits,
+    pub(super) logs: Logs,
+    #[cfg(feature = "opentelemetry")]
+    pub(crate) traces: Arc<crate::statistics::traces::Traces>,
+    pub access: Arc<AccessControl>,
+    pub listening: Arc<Listening>,
+    pub registry: Arc<Registry>,
+    pub tenants: Arc<Catalog>,
+    pub awake_tenants: Arc<AwakeTenants>,
+    pause: Arc<Pause>,
+    pub role: Arc<RoleFlags>,
+    pub features: Arc<[Arc<dyn Feature>]>,
+    pub router: Option<Arc<dyn Router>>,
+    pub new_rules: Option<NewRules>,
+    pub rules_version: Arc<RulesVersion>,
+    pub replica_set: Option<Arc<dyn ReplicaSet>>,
+}
+
+impl Deref for Services {
+    type Target = Shared;
+
+    #[inline]
+    fn deref(&self) -> &Shared {
+        &self.shared
+    }
+}
+
+impl AsRef<Store> for Services {
+    fn as_ref(&self) -> &Store {
+        self.store()
+    }
+}
+
+impl Services {
+    /// The default tenant of a server whose engine is not open yet. It gets the commands of `modules`.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a faulty declaration of a module or of a user.
+    pub fn new(
+        assembly: Assembly,
+        config: &Config,
+        listening: Listening,
+        modules: Vec<Module>,
+    ) -> Result<Arc<Self>> {
+        let Assembly { host, settings, workers, commands, .. } = assembly;
+        let registry =
+            builtin::registry(commands, modules).map_err(|why| Error::invalid("modules", why))?;
+        registry.configure_modules(&settings);
+        let statistics = Arc::new(Statistics::new(workers, registry.entries().len()));
+        let shared = Shared {
+            instance: Arc::new(Instance::new(&host.env)),
+            limits: config.limits,
+            logs: config.logs.clone(),
+            #[cfg(feature = "opentelemetry")]
+            traces: Arc::new(crate::statistics::traces::Traces::start(&host.env, &settings)?),
+            access: Arc::new(AccessControl::new(&host, &settings, registry.catalog())?),
+            listening: Arc::new(listening),
+            registry: Arc::new(registry),
+            tenants: Arc::default(),
+            awake_tenants: Arc::default(),
+            pause: assembly.pause,
+            role: assembly.role,
+            features: assembly.features.into(),
+            router: assembly.router,
+            new_rules: assembly.new_rules,
+            rules_version: assembly.rules_version,
+            replica_set: assembly.replica_set,
+            host,
+        };
+        let persistence = Persistence::new(&shared.host, config, Arc::clone(&statistics))?;
+        Ok(Self::of_tenant(shared, settings, statistics, persistence, None))
+    }
+
+    /// The same for a tool that listens nowhere.
+    pub fn offline(
+        host: &Host,
+        config: &Config,
+        program: &dyn Program,
+        modules: Vec<Module>,
+    ) -> Result<Arc<Self>> {
+        let mut assembly = Assembly::new(host, &config.settings, 1);
+        program.install(&mut assembly)?;
+        Self::new(assembly, config, Listening::nowhere(1), modules)
+    }
+
+    /// Builds the services of any tenant, the default one included.
+    pub fn of_tenant(
+        shared: Shared,
+        settings: Arc<Settings>,
+        statistics: Arc<Statistics>,
+        persistence: Persistence,
+        tenancy: Option<Tenancy>,
+    ) -> Arc<Self> {
+        let workers = shared.listening.workers();
+        let pause = Arc::clone(&shared.pause);
+        // The applier runs the scripts that old versions of Redis send.
+        let appliers = usize::from(tenancy.is_none());
+        let services = Arc::new(Self {
+            clients: Clients { pause, ..Clients::new(workers, &settings, &shared.limits) },
+            scripts: Scripts::new(workers + appliers),
+            idle_links: Default::default(),
+            shared,
+            settings,
+            statistics,
+            persistence,
+            tenancy,
+        });
+        services.features.iter().for_each(|feature| feature.attach(&services));
+        services
+    }
+
+    /// As HELLO and INFO name it.
+    pub fn mode(&self) -> &'static str {
+        if self.router.is_some() { "cluster" } else { "standalone" }
+    }
+
+    /// Hands over and saves what an orderly end asks for. Returns whether the server may end.
+    pub async fn prepare_shutdown(&self, flags: ShutdownFlags) -> bool {
+        if let Some(router) = &self.router
+            && !router.hand_over(flags).await
+        {
+            return false;
+        }
+        self.persistence.prepare_shutdown(flags).await
+    }
+
+    /// Opens the engine, and serves it from then on.
+    pub fn open(self: &Arc<Self>, opening: Opening) -> Result<()> {
+        self.features.iter().cloned().for_each(|feature| feature.seed(self));
+        let load = |_: &Store| self.features.iter().cloned().try_for_each(|it| it.load(self));
+        self.persistence.open(opening, load, |store| {
+            match &self.replica_set {
+                Some(replica_set) => self.host.wait(replica_set.recover(self))?,
+                None => self.host.wait(store.become_primary()),
+            }
+            self.host.wait(self.tenants.load(store))?;
+            self.host.wait(scripts::reload(&self.scripts, store, &self.host))?;
+            self.prepare()
+        })
+    }
+
+    /// The last step before the store of any tenant is served.
+    pub fn prepare(self: &Arc<Self>) -> Result<()> {
+        self.clients.key_events.observe(&self.settings, self.store());
+        self.features.iter().cloned().try_for_each(|feature| feature.prepare(self))
+    }
+
+    /// Redis' data model on the engine.
+    #[inline]
+    pub fn store(&self) -> &Store {
+        self.persistence.store()
+    }
+
+    /// The monotonic clock.
+    #[inline]
+    pub fn monotonic(&self) -> Duration {
+        self.host.env.clock.monotonic()
+    }
+
+    /// Tells the replicas that run Redis of new functions. They have only the default tenant.
+    pub fn note_libraries(&self, libraries: &Arc<Libraries>) {
+        if let Some(replica_set) = self.replica_set.as_ref().filter(|_| self.tenancy.is_none()) {
+            replica_set.note_libraries(libraries);
+        }
+    }
+
+    /// Tells the store which events are wanted. It is called whenever that has changed.
+    pub(super) fn refresh_interest(&self) {
+        self.clients.key_events.refresh_interest(&self.settings, self.store());
+    }
+}

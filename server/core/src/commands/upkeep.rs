@@ -1,0 +1,28 @@
+//! The background work that the server and each awake tenant do alike.
+
+use std::sync::Arc;
+
+use ferrokit_module::{JobBody, Jobs};
+
+use super::services::Services;
+
+/// Entries of each database that one step of the expiry cycle examines.
+const EXPIRY_BUDGET: usize = 500;
+
+impl Services {
+    pub async fn run_expiry_step(&self) {
+        if let Err(refusal) = self.store().run_expiry_cycle(EXPIRY_BUDGET).await {
+            tracing::debug!(%refusal, "a step of the expiry cycle failed");
+        }
+    }
+
+    /// The jobs may write what a client could.
+    pub fn start_jobs(
+        self: &Arc<Self>,
+        jobs: Vec<(&'static str, JobBody)>,
+    ) -> ferrokit_engine::Result<Jobs> {
+        let asked = Arc::clone(self);
+        let gate = Arc::new(move |key: Option<&[u8]>| asked.takes_write_of(key));
+        Jobs::start_behind(gate, Arc::clone(self) as _, jobs)
+    }
+}

@@ -1,0 +1,379 @@
+//! [`Settings`]: every parameter of the server, from one table.
+//!
+//! [`parameters`] has one row for each parameter: its name, type, default, how it changes, and a
+//! line for the manual. The command line, the environment, configuration files, CONFIG GET, SET and
+//! REWRITE, the help and shell completion are all derived from these rows. So a parameter exists
+//! everywhere or nowhere.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`parameters`] | the table of all parameters |
+//! | [`value`] | a value: read from words, shown, loaded without a lock |
+//! | [`list`] | values of several words |
+//! | [`choices`] | values that are one of a few names |
+//! | [`output_limits`], [`shutdown_flags`], [`paths`], [`primary`], [`redis_features`], [`regions`], [`studio`] | values with a syntax of their own |
+//! | [`prefixes`], [`federation`], [`policies`] | the routes and policies of key prefixes |
+//! | [`user_lines`] | the lines that declare users |
+//! | [`unsupported`] | parameters of Redis that have no meaning here |
+//! | `stand_ins` | values and modules of Redis that a start takes with a warning |
+//! | `tenants` | the parameters that a tenant may see and set |
+//! | [`checks`] | values whose syntax only a feature knows |
+//! | [`change`] | how a value takes effect in a running server |
+//! | [`load`], [`rewrite`] | reading configuration, CONFIG REWRITE |
+//! | [`includes`], [`words`] | the formats of configuration files |
+//! | [`units`] | sizes such as `10mb` |
+//!
+//! Lock order: the lock of the settings, then whatever [`Change::Applied`] takes.
+
+pub mod change;
+pub mod checks;
+pub mod choices;
+pub mod cluster;
+pub mod federation;
+mod filters;
+mod includes;
+pub mod list;
+pub(crate) mod load;
+pub mod output_limits;
+mod parameters;
+pub mod paths;
+pub mod policies;
+pub mod prefixes;
+pub mod primary;
+pub mod redis_features;
+#[cfg(test)]
+mod reference;
+pub mod regions;
+pub(crate) mod rewrite;
+mod search;
+pub mod shutdown_flags;
+mod sinks;
+pub mod slot_metrics;
+mod stand_ins;
+mod studio;
+mod tenants;
+mod timeseries;
+pub(crate) mod traces;
+pub(crate) mod units;
+pub(crate) mod unsupported;
+pub(crate) mod user_lines;
+pub mod value;
+pub(crate) mod words;
+
+use std::ops::Deref;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use ferrokit_engine::{Error, Result};
+use ferrokit_protocol::ParseLimits;
+use ferrokit_storage::{Fs, IoBackend};
+
+use self::change::{Change, Subsystem};
+use self::choices::{Access, Io};
+use self::list::SavePoints;
+use self::user_lines::UserLines;
+use self::value::{ParameterValue, Problem};
+
+pub use parameters::{ROWS, Values};
+pub(crate) use rewrite::Added;
+
+/// A parameter.
+pub struct Row {
+    /// The name, which is Redis' name if Redis has the parameter.
+    pub name: &'static str,
+    /// Other names for it.
+    pub(crate) aliases: &'static [&'static str],
+    /// A description in one line.
+    pub(crate) doc: &'static str,
+    pub change: Change,
+    /// The parameter's value within the settings.
+    pub value: fn(&Settings) -> &dyn ParameterValue,
+}
+
+impl Row {
+    /// All its names.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
+        std::iter::once(self.name).chain(self.aliases.iter().copied())
+    }
+
+    /// Whether it names files. Changing such a parameter can do harm.
+    pub(crate) fn is_protected(&self) -> bool {
+        matches!(self.name, "dir" | "dbfilename")
+    }
+}
+
+/// The parameter of that name, in any case.
+pub(crate) fn row(name: &[u8]) -> Option<&'static Row> {
+    ROWS.iter().find(|row| row.names().any(|known| name.eq_ignore_ascii_case(known.as_bytes())))
+}
+
+/// The values of all parameters. They are read without a lock, and changed one change at a time.
+#[derive(Default)]
+pub struct Settings {
+    values: Values,
+    pub(crate) user_lines: UserLines,
+    changing: Mutex<()>,
+    rewriting: tokio::sync::Mutex<()>,
+    /// The configuration file, for CONFIG REWRITE.
+    file: OnceLock<String>,
+    resolved: Mutex<Vec<Resolved>>,
+}
+
+/// A value that the server chose, such as a free port for `port 0`.
+struct Resolved {
+    name: &'static str,
+    configured: Vec<u8>,
+    actual: Vec<u8>,
+}
+
+impl std::fmt::Debug for Settings {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // The password must not be shown.
+        f.write_str("Settings")
+    }
+}
+
+impl Deref for Settings {
+    type Target = Values;
+
+    fn deref(&self) -> &Values {
+        &self.values
+    }
+}
+
+/// Makes a subsystem use the current values.
+pub(crate) type Apply<'a> = dyn Fn(Subsystem) -> Result<(), Problem> + 'a;
+
+/// Why CONFIG SET changed nothing, and because of which parameter.
+pub struct Refused {
+    pub name: String,
+    pub(crate) problem: Problem,
+}
+
+impl Settings {
+    /// Sets a parameter before the server starts. The value is written as for CONFIG SET.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for an unknown name, or a value the parameter cannot have.
+    pub fn set(&self, name: &str, value: &str) -> Result<()> {
+        let row = row(name.as_bytes())
+            .ok_or_else(|| Error::invalid("settings", format!("no parameter \"{name}\"")))?;
+        self.assign(row, &words::of_value((row.value)(self), value.as_bytes()))
+            .map_err(|problem| Error::invalid("settings", format!("{name}: {problem}")))
+    }
+
+    /// Sets the value that the server chose for a parameter. CONFIG GET shows it, but CONFIG
+    /// REWRITE does not write it.
+    pub(crate) fn resolve(&self, name: &str, value: &str) -> Result<()> {
+        let Some(row) = row(name.as_bytes()) else { return self.set(name, value) };
+        let configured = self.show(row);
+        self.set(name, value)?;
+        let resolved = Resolved { name: row.name, configured, actual: self.show(row) };
+        self.resolved.lock().unwrap_or_else(PoisonError::into_inner).push(resolved);
+        Ok(())
+    }
+
+    /// Sets `save`, unless it was given.
+    pub(crate) fn default_save_points(&self, points: SavePoints) {
+        if !self.save.get().is_given {
+            self.save.put(Arc::new(points));
+        }
+    }
+
+    /// Whether the parameter is `save` and is derived from `appendonly`.
+    fn follows_log(&self, row: &Row) -> bool {
+        row.name == "save" && !self.save.get().is_given
+    }
+
+    /// The value to write to a configuration file.
+    fn configured(&self, row: &Row) -> Vec<u8> {
+        if self.follows_log(row) {
+            return Vec::new();
+        }
+        let value = self.show(row);
+        let resolved = self.resolved.lock().unwrap_or_else(PoisonError::into_inner);
+        let same = resolved.iter().find(|it| it.name == row.name && it.actual == value);
+        same.map_or(value, |it| it.configured.clone())
+    }
+
+    /// Whether the server chose the current value.
+    fn is_server_chosen(&self, row: &Row) -> bool {
+        let value = self.show(row);
+        let resolved = self.resolved.lock().unwrap_or_else(PoisonError::into_inner);
+        self.follows_log(row) || resolved.iter().any(|it| it.name == row.name && it.actual == value)
+    }
+
+    /// Reads the text of a configuration file: TOML if its name ends so, the syntax of redis.conf
+    /// without `include` otherwise.
+    ///
+    /// # Errors
+    /// `InvalidArgument`, saying what is wrong in which line.
+    pub fn read(&self, name: &str, text: &str) -> Result<()> {
+        load::Loader::of_text(self).text(name, text.as_bytes())
+    }
+
+    /// The text of a configuration file, updated to the current values as by CONFIG REWRITE.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for invalid TOML, or for a value that TOML cannot hold.
+    pub fn rewritten(&self, name: &str, text: &str) -> Result<String> {
+        let new = rewrite::text(self, name, text.as_bytes(), Added::NotDefault)?;
+        // UTF-8 stays UTF-8: values are written in ASCII.
+        Ok(String::from_utf8_lossy(&new).into_owned())
+    }
+
+    /// Names and values of all parameters.
+    pub fn all(&self) -> Vec<(&'static str, Vec<u8>)> {
+        ROWS.iter().map(|row| (row.name, self.show(row))).collect()
+    }
+
+    /// The file that the parameters were read from.
+    pub fn file(&self) -> Option<&str> {
+        self.file.get().map(String::as_str)
+    }
+
+    /// Sets the absolute path that CONFIG REWRITE writes to.
+    pub(crate) fn set_file(&self, path: String) {
+        // This is called once: the command line names one file.
+        let _ = self.file.set(path);
+    }
+
+    /// Writes the current values to the configuration file.
+    ///
+    /// # Errors
+    /// The text that CONFIG REWRITE answers.
+    pub(crate) async fn rewrite(
+        &self,
+        fs: &dyn Fs,
+        added: Added,
+    ) -> std::result::Result<(), String> {
+        let Some(path) = self.file.get() else {
+            return Err("The server is running without a config file".to_owned());
+        };
+        if let Some(origin) = self.user_lines.foreign.get() {
+            return Err(format!(
+                "{origin}: this user would be declared twice; move it to {path} or to an aclfile"
+            ));
+        }
+        let _one_at_a_time = self.rewriting.lock().await;
+        rewrite::rewrite(self, fs, path, added)
+            .await
+            .map_err(|error| format!("Rewriting config file: {error}"))
+    }
+
+    /// The current limits of a request.
+    #[inline]
+    pub(crate) fn parse_limits(&self) -> ParseLimits {
+        ParseLimits {
+            bulk_bytes: u32::try_from(self.proto_max_bulk_len.get()).unwrap_or(u32::MAX),
+            request_bytes: usize::try_from(self.client_query_buffer_limit.get())
+                .unwrap_or(usize::MAX),
+            ..ParseLimits::default()
+        }
+    }
+
+    /// How files are reached.
+    pub fn io_backend(&self) -> IoBackend {
+        match self.io.get() {
+            Io::Auto => IoBackend::Auto,
+            Io::Uring => IoBackend::Uring,
+            Io::Threads => IoBackend::Threads,
+        }
+    }
+
+    /// The URL of the engine.
+    pub fn engine_url(&self) -> String {
+        self.engine.to_text()
+    }
+
+    /// Sets a value without applying it.
+    pub fn assign(&self, row: &Row, words: &[&[u8]]) -> Result<(), Problem> {
+        (row.value)(self).set(words)
+    }
+
+    /// The value as CONFIG GET shows it.
+    pub fn show(&self, row: &Row) -> Vec<u8> {
+        (row.value)(self).show()
+    }
+
+    /// The value of a parameter that modules may know.
+    pub(crate) fn of_modules(&self, name: &str) -> Option<String> {
+        let row = row(name.as_bytes()).filter(|row| row.change.concerns_modules())?;
+        String::from_utf8(self.show(row)).ok()
+    }
+
+    /// Changes parameters in a running server: all of them or none.
+    pub fn change(
+        &self,
+        changes: &[(&'static Row, &[u8])],
+        apply: &Apply<'_>,
+    ) -> Result<(), Refused> {
+        let _one_at_a_time = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let refused = |row: &Row, problem| Refused { name: row.name.to_owned(), problem };
+        for (row, value) in changes {
+            let parameter = (row.value)(self);
+            parameter.check(&words::of_value(parameter, value)).map_err(|it| refused(row, it))?;
+        }
+        let save = self.save.get();
+        let before: Vec<Vec<u8>> = changes.iter().map(|(row, _)| self.show(row)).collect();
+        let outcome = changes.iter().try_for_each(|(row, value)| {
+            let parameter = (row.value)(self);
+            parameter.set(&words::of_value(parameter, value)).map_err(|it| refused(row, it))
+        });
+        let outcome = outcome.and_then(|()| {
+            changes.iter().try_for_each(|(row, _)| match row.change {
+                Change::Applied(subsystem) => apply(subsystem).map_err(|it| refused(row, it)),
+                Change::AtStart
+                | Change::AtStartOfModules
+                | Change::AtOnce
+                | Change::Finally(_) => Ok(()),
+            })
+        });
+        let outcome = outcome.and_then(|()| {
+            changes.iter().zip(&before).try_for_each(|((row, _), old)| match row.change {
+                Change::Finally(subsystem) if self.show(row) != *old => {
+                    apply(subsystem).map_err(|it| refused(row, it))
+                }
+                _ => Ok(()),
+            })
+        });
+        if outcome.is_err() {
+            self.restore(changes, &before, apply);
+            self.save.put(save);
+        }
+        outcome
+    }
+
+    /// Runs `act` while CONFIG SET waits.
+    pub(crate) fn while_unchanged<T>(&self, act: impl FnOnce() -> T) -> T {
+        let _one_at_a_time = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        act()
+    }
+
+    /// Restores the old values. They were accepted before, so they are again.
+    fn restore(&self, changes: &[(&'static Row, &[u8])], before: &[Vec<u8>], apply: &Apply<'_>) {
+        for ((row, _), value) in changes.iter().zip(before) {
+            let parameter = (row.value)(self);
+            if let Err(problem) = parameter.set(&words::of_value(parameter, value)) {
+                tracing::error!(parameter = row.name, %problem, "the old value is not restored");
+            }
+        }
+        for (row, _) in changes {
+            if let Change::Applied(subsystem) = row.change
+                && let Err(problem) = apply(subsystem)
+            {
+                tracing::error!(parameter = row.name, %problem, "the old value does not act");
+            }
+        }
+    }
+}
+
+impl Access {
+    /// Whether a client is allowed.
+    pub fn admits(self, is_local: bool) -> bool {
+        match self {
+            Self::No => false,
+            Self::Yes => true,
+            Self::Local => is_local,
+        }
+    }
+}

@@ -1,0 +1,405 @@
+//! [`Unsupported`]: parameters of Redis that have no meaning in this server.
+//!
+//! CONFIG GET shows their default values of Redis. What another value does depends on the [`Weight`].
+
+/// What is lost if a parameter is ignored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Weight {
+    /// It only tunes the internals of Redis. Any value is accepted, and named in a warning.
+    Tuning,
+    /// Clients could tell. A start only warns, but CONFIG SET refuses.
+    Behaviour,
+    /// It affects security or the place of data. It stops the start, unless it is turned off.
+    Safety,
+}
+
+/// Parameters that are unsupported for the same reason.
+pub(crate) struct Unsupported {
+    /// The names. Where CONFIG GET shows a value, it follows the name.
+    names: &'static [&'static str],
+    pub(crate) weight: Weight,
+    pub why: &'static str,
+}
+
+impl Unsupported {
+    /// The names, without their values.
+    pub(super) fn names(&self) -> impl Iterator<Item = &'static str> {
+        self.names.iter().copied().map(name_of)
+    }
+
+    /// Whether the words turn the parameter off.
+    pub(crate) fn admits(&self, words: &[&[u8]]) -> bool {
+        let [word] = words else { return false };
+        matches!(word.to_ascii_lowercase().as_slice(), b"" | b"no" | b"off" | b"0" | b"default")
+    }
+}
+
+const TUNING: Unsupported = Unsupported { names: &[], weight: Weight::Tuning, why: "" };
+const UNCHANGEABLE: Unsupported = Unsupported { names: &[], weight: Weight::Behaviour, why: "" };
+const REFUSED: Unsupported = Unsupported { names: &[], weight: Weight::Safety, why: "" };
+
+/// The name without the default value.
+fn name_of(named: &'static str) -> &'static str {
+    named.split_once(' ').map_or(named, |(name, _)| name)
+}
+
+/// Finds a parameter by its name, in any case.
+pub(crate) fn find(name: &[u8]) -> Option<&'static Unsupported> {
+    let is_it = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
+    UNSUPPORTED.iter().find(|unsupported| unsupported.names().any(is_it))
+}
+
+/// The names and values that CONFIG GET shows.
+pub(crate) fn shown() -> impl Iterator<Item = (&'static str, &'static str)> {
+    UNSUPPORTED
+        .iter()
+        .flat_map(|unsupported| unsupported.names)
+        .filter_map(|named| named.split_once(' '))
+}
+
+/// The value that CONFIG GET shows.
+pub(crate) fn shown_value(name: &[u8]) -> Option<&'static str> {
+    shown().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes())).map(|(_, value)| value)
+}
+
+pub(super) static UNSUPPORTED: &[Unsupported] = &[
+    Unsupported {
+        names: &[
+            "rdbcompression yes",
+            "rdbchecksum yes",
+            "rdb-del-sync-files no",
+            "rdb-save-incremental-fsync yes",
+            "sanitize-dump-payload no",
+            "rdb-key-save-delay",
+            "rdb-version-check",
+            "key-load-delay",
+            "loading-process-events-interval-bytes",
+        ],
+        why: "a save is a checkpoint of the engine, and payloads are always checked",
+        ..TUNING
+    },
+    Unsupported {
+        names: &[
+            "no-appendfsync-on-rewrite no",
+            "auto-aof-rewrite-percentage 100",
+            "auto-aof-rewrite-min-size 67108864",
+            "aof-use-rdb-preamble yes",
+            "aof-timestamp-enabled no",
+            "aof-rewrite-incremental-fsync yes",
+            "aof-disable-auto-gc no",
+            "aof-load-corrupt-tail-max-size",
+        ],
+        why: "the engine's log is the append-only file",
+        ..TUNING
+    },
+    Unsupported {
+        names: &[
+            "repl-disable-tcp-nodelay no",
+            "repl-diskless-load disabled",
+            "repl-diskless-sync yes",
+            "repl-diskless-sync-delay 5",
+            "repl-diskless-sync-max-replicas 0",
+            "repl-diskless-sync-period",
+            "repl-ping-replica-period 10",
+            "repl-ping-slave-period 10",
+            "repl-rdb-channel",
+            "dual-channel-replication-enabled",
+            "replica-full-sync-buffer-limit",
+            "replica-lazy-flush no",
+            "slave-lazy-flush no",
+        ],
+        why: "a full sync is always streamed, and both sides send a heartbeat twice a second",
+        ..TUNING
+    },
+    Unsupported {
+        names: &[
+            "replica-read-only yes",
+            "slave-read-only yes",
+            "replica-ignore-maxmemory yes",
+            "slave-ignore-maxmemory yes",
+            "replica-ignore-disk-write-errors no",
+            "propagation-error-behavior ignore",
+        ],
+        why: "a replica has the data of its primary, and stops following if it cannot",
+        ..UNCHANGEABLE
+    },
+    Unsupported {
+        names: &[
+            "cluster-allow-replica-migration yes",
+            "cluster-migration-barrier 1",
+            "cluster-replica-validity-factor 10",
+            "cluster-slave-validity-factor 10",
+        ],
+        why: "only CLUSTER REBALANCE moves replicas, and only one that has caught up takes over",
+        ..UNCHANGEABLE
+    },
+    Unsupported {
+        names: &[
+            "cluster-link-sendbuf-limit 0",
+            "cluster-blacklist-ttl",
+            "cluster-config-save-behavior",
+            "cluster-message-gossip-perc",
+            "cluster-ping-interval",
+        ],
+        why: "there is no cluster bus",
+        ..TUNING
+    },
+    Unsupported {
+        names: &["tls-key-file-pass ", "tls-client-key-file-pass "],
+        why: "a key has no passphrase here; remove it with `openssl pkey`",
+        ..REFUSED
+    },
+    Unsupported {
+        names: &["tls-dh-params-file "],
+        why: "keys are exchanged on elliptic curves only",
+        ..TUNING
+    },
+    Unsupported {
+        names: &["tls-session-cache-timeout 300"],
+        why: "a session is kept until newer ones displace it, or the certificates are read again",
+        ..TUNING
+    },
+    Unsupported {
+        names: &["rename-command"],
+        why: "commands keep their names; take them from users by ACL",
+        ..REFUSED
+    },
+    Unsupported {
+        names: &["loadmodule", "enable-module-command no"],
+        why: "modules are built in, and none is loaded",
+        ..REFUSED
+    },
+    Unsupported {
+        names: &["lua-enable-deprecated-api no", "lua-enable-insecure-api"],
+        why: "getfenv, setfenv and newproxy would let scripts leave their sandbox",
+        ..REFUSED
+    },
+    Unsupported {
+        names: &[
+            "activerehashing yes",
+            "activedefrag no",
+            "active-defrag-cycle-max 25",
+            "active-defrag-cycle-min 1",
+            "active-defrag-ignore-bytes 104857600",
+            "active-defrag-max-scan-fields 1000",
+            "active-defrag-threshold-lower 10",
+            "active-defrag-threshold-upper 100",
+            "jemalloc-bg-thread yes",
+            "disable-thp yes",
+            "active-defrag-cycle-us",
+            "key-memory-histograms",
+        ],
+        why: "memory is the engine's; see the options of its URL",
+        ..TUNING
+    },
+    Unsupported {
+        names: &["list-compress-depth 0"],
+        why: "compression is the engine's task",
+        ..TUNING
+    },
+    Unsupported {
+        names: &[
+            "hz 10",
+            "dynamic-hz yes",
+            "active-expire-effort 1",
+            "io-threads-do-reads no",
+            "max-new-connections-per-cycle",
+            "max-new-tls-connections-per-cycle",
+            "prefetch-batch-max-size",
+            "lookahead",
+            "events-per-io-thread",
+            "io-threads-always-active",
+            "min-io-threads-avoid-copy-reply",
+            "min-string-size-avoid-copy-reply",
+            "min-string-size-avoid-copy-reply-threaded",
+            "lazyexpire-nested-arbitrary-keys",
+            "ts-num-threads 3",
+            "vset-force-single-threaded-execution",
+        ],
+        why: "work is scheduled by events, not by a timer",
+        ..TUNING
+    },
+    Unsupported {
+        names: &[
+            "lazyfree-lazy-eviction no",
+            "lazyfree-lazy-expire no",
+            "lazyfree-lazy-server-del no",
+            "lazyfree-lazy-user-del no",
+            "lazyfree-lazy-user-flush no",
+        ],
+        why: "deleting never waits for memory to be freed",
+        ..TUNING
+    },
+    Unsupported {
+        names: &[
+            "server_cpulist ",
+            "bio_cpulist ",
+            "aof_rewrite_cpulist ",
+            "bgsave_cpulist ",
+            "server-cpulist",
+            "bio-cpulist",
+            "aof-rewrite-cpulist",
+            "bgsave-cpulist",
+            "oom-score-adj no",
+            "oom-score-adj-values 0 200 800",
+        ],
+        why: "set it in the service's unit",
+        ..TUNING
+    },
+    Unsupported {
+        names: &[
+            "always-show-logo no",
+            "set-proc-title yes",
+            "proc-title-template {title} {listen-addr} {server-mode}",
+            "locale-collate ",
+            "ignore-warnings ",
+            "crash-log-enabled yes",
+            "crash-memcheck-enabled yes",
+            "use-exit-on-panic no",
+            "watchdog-period 0",
+            "syslog-ident redis",
+            "syslog-facility local0",
+            "array-slice-size",
+            "array-sparse-kmax",
+            "array-sparse-kmin",
+            "cluster-compatibility-sample-ratio",
+            "extended-redis-compatibility",
+            "debug-context",
+            "enable-debug-assert",
+            "list-max-ziplist-entries",
+            "list-max-ziplist-value",
+            "lua-replicate-commands",
+            "rdma-bind",
+            "rdma-completion-vector",
+            "rdma-rx-size",
+        ],
+        why: "there is nothing it would act on",
+        ..TUNING
+    },
+    Unsupported {
+        names: &["socket-mark-id 0", "mptcp", "repl-mptcp", "bind-source-addr "],
+        why: "the system chooses the route of a connection",
+        ..UNCHANGEABLE
+    },
+    Unsupported {
+        names: &[
+            "cluster-manual-failover-timeout",
+            "cluster-slot-migration-handoff-max-lag-bytes",
+            "cluster-slot-migration-log-max-len",
+            "cluster-slot-migration-max-archived-tasks",
+            "cluster-slot-migration-sync-buffer-drain-timeout",
+            "cluster-slot-migration-write-pause-timeout",
+            "slot-migration-max-failover-repl-bytes",
+        ],
+        why: "the cluster has its own ways to move slots, and to fail over",
+        ..TUNING
+    },
+    Unsupported {
+        names: &[
+            "cluster-announce-client-ipv4",
+            "cluster-announce-client-ipv6",
+            "cluster-announce-client-port",
+            "cluster-announce-client-tls-port",
+        ],
+        why: "clients are told cluster-announce-ip or -hostname, and cluster-announce-port",
+        ..UNCHANGEABLE
+    },
+    Unsupported {
+        names: &["slowlog-entry-max-argc", "slowlog-entry-max-string-len"],
+        why: "commands are logged with 32 arguments of 128 bytes at most",
+        ..UNCHANGEABLE
+    },
+    Unsupported {
+        names: &["hide-user-data-from-log", "log-timestamp-format"],
+        why: "the log has times in ISO 8601, and an error in it may name a key",
+        ..UNCHANGEABLE
+    },
+    Unsupported { names: &["hash-seed"], why: "the order of SCAN is the engine's", ..UNCHANGEABLE },
+    Unsupported {
+        names: &["tls-auto-reload-interval"],
+        why: "certificates are read again at SIGHUP",
+        ..UNCHANGEABLE
+    },
+    Unsupported {
+        names: &["tls-auth-clients-user"],
+        why: "a client logs in by AUTH, and would be the default user until then",
+        ..REFUSED
+    },
+    Unsupported {
+        names: &["unixsocketgroup"],
+        why: "the socket gets the group of the process, or of a directory with the setgid bit",
+        ..REFUSED
+    },
+    Unsupported {
+        names: &["import-mode"],
+        why: "keys always expire on a primary; REPLICAOF moves data in",
+        ..REFUSED
+    },
+    Unsupported { names: &["rdma-port"], why: "there is no RDMA", ..REFUSED },
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// All parameters of Redis 7.2, as CONFIG GET lists them, and those that only a file has.
+    const OF_REDIS: &str = "
+        acl-pubsub-default aclfile acllog-max-len active-defrag-cycle-max active-defrag-cycle-min
+        active-defrag-ignore-bytes active-defrag-max-scan-fields active-defrag-threshold-lower
+        active-defrag-threshold-upper active-expire-effort activedefrag activerehashing
+        always-show-logo aof-disable-auto-gc aof-load-truncated aof-rewrite-incremental-fsync
+        aof-timestamp-enabled aof-use-rdb-preamble aof_rewrite_cpulist appenddirname appendfilename
+        appendfsync appendonly auto-aof-rewrite-min-size auto-aof-rewrite-percentage bgsave_cpulist
+        bind bind-source-addr bio_cpulist busy-reply-threshold client-output-buffer-limit
+        client-query-buffer-limit cluster-allow-pubsubshard-when-down cluster-allow-reads-when-down
+        cluster-allow-replica-migration cluster-announce-bus-port cluster-announce-hostname
+        cluster-announce-human-nodename cluster-announce-ip cluster-announce-port
+        cluster-announce-tls-port cluster-config-file cluster-enabled cluster-link-sendbuf-limit
+        cluster-migration-barrier cluster-node-timeout cluster-ping-interval cluster-port
+        cluster-preferred-endpoint-type cluster-replica-no-failover cluster-replica-validity-factor
+        cluster-require-full-coverage cluster-slave-no-failover cluster-slave-validity-factor
+        crash-log-enabled crash-memcheck-enabled daemonize databases dbfilename dir disable-thp
+        dynamic-hz enable-debug-command enable-module-command enable-protected-configs
+        hash-max-listpack-entries hash-max-listpack-value hash-max-ziplist-entries
+        hash-max-ziplist-value hll-sparse-max-bytes hz ignore-warnings io-threads
+        io-threads-do-reads jemalloc-bg-thread key-load-delay latency-monitor-threshold
+        latency-tracking latency-tracking-info-percentiles lazyfree-lazy-eviction
+        lazyfree-lazy-expire lazyfree-lazy-server-del lazyfree-lazy-user-del
+        lazyfree-lazy-user-flush lfu-decay-time lfu-log-factor list-compress-depth
+        list-max-listpack-size list-max-ziplist-size loadmodule locale-collate logfile loglevel
+        lua-time-limit masterauth masteruser maxclients maxmemory maxmemory-clients
+        maxmemory-eviction-tenacity maxmemory-policy maxmemory-samples min-replicas-max-lag
+        min-replicas-to-write min-slaves-max-lag min-slaves-to-write no-appendfsync-on-rewrite
+        notify-keyspace-events oom-score-adj oom-score-adj-values pidfile port proc-title-template
+        propagation-error-behavior protected-mode proto-max-bulk-len rdb-del-sync-files
+        rdb-key-save-delay rdb-save-incremental-fsync rdbchecksum rdbcompression rename-command
+        repl-backlog-size repl-backlog-ttl repl-disable-tcp-nodelay repl-diskless-load
+        repl-diskless-sync repl-diskless-sync-delay repl-diskless-sync-max-replicas
+        repl-ping-replica-period repl-ping-slave-period repl-timeout replica-announce-ip
+        replica-announce-port replica-announced replica-ignore-disk-write-errors
+        replica-ignore-maxmemory replica-lazy-flush replica-priority replica-read-only
+        replica-serve-stale-data replicaof requirepass sanitize-dump-payload save server_cpulist
+        set-max-intset-entries set-max-listpack-entries set-max-listpack-value set-proc-title
+        shutdown-on-sigint shutdown-on-sigterm shutdown-timeout slave-announce-ip
+        slave-announce-port slave-ignore-maxmemory slave-lazy-flush slave-priority slave-read-only
+        slave-serve-stale-data slaveof slowlog-log-slower-than slowlog-max-len socket-mark-id
+        stop-writes-on-bgsave-error stream-node-max-bytes stream-node-max-entries supervised
+        syslog-enabled syslog-facility syslog-ident tcp-backlog tcp-keepalive timeout
+        tls-auth-clients tls-ca-cert-dir tls-ca-cert-file tls-cert-file tls-ciphers tls-ciphersuites
+        tls-client-cert-file tls-client-key-file tls-client-key-file-pass tls-cluster
+        tls-dh-params-file tls-key-file tls-key-file-pass tls-port tls-prefer-server-ciphers
+        tls-protocols tls-replication tls-session-cache-size tls-session-cache-timeout
+        tls-session-caching tracking-table-max-keys unixsocket unixsocketperm use-exit-on-panic user
+        watchdog-period zset-max-listpack-entries zset-max-listpack-value zset-max-ziplist-entries
+        zset-max-ziplist-value";
+
+    #[test]
+    fn every_parameter_of_redis_acts_or_has_a_reason_why_it_does_not() {
+        for name in OF_REDIS.split_whitespace() {
+            let acts = name == "user" || super::super::row(name.as_bytes()).is_some();
+            let has_reason =
+                find(name.as_bytes()).is_some_and(|unsupported| !unsupported.why.is_empty());
+            assert!(acts != has_reason, "{name}: {acts} {has_reason}");
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! [`Link`]: a connection to another server, whose replies are single lines. MIGRATE uses it.
+
+use std::io::{Error, ErrorKind, Result};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::Instant;
+
+/// As in Redis, so many links are kept for so long after their last use.
+const IDLE_LINKS_MAX: usize = 64;
+const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
+const LOOK_FOR_IDLE_EVERY: Duration = Duration::from_secs(1);
+const LINE_BYTES_MAX: u64 = 4096;
+
+/// Where a link leads. A link stays logged in, so only the same login may use it again.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Destination {
+    pub host: String,
+    pub port: u16,
+    /// The arguments of AUTH.
+    pub login: Vec<Vec<u8>>,
+}
+
+/// Each method fails with `TimedOut` if the other side does nothing for the link's patience.
+pub(crate) struct Link {
+    stream: BufReader<TcpStream>,
+    patience: Duration,
+}
+
+impl Link {
+    pub(crate) async fn connect(destination: &Destination, patience: Duration) -> Result<Self> {
+        // Commands also run without a runtime, and then without a network: in a fuzz target.
+        if destination.port == 0 || tokio::runtime::Handle::try_current().is_err() {
+            return Err(ErrorKind::AddrNotAvailable.into());
+        }
+        let address = (destination.host.as_str(), destination.port);
+        let stream = within(patience, TcpStream::connect(address)).await?;
+        stream.set_nodelay(true)?;
+        Ok(Self { stream: BufReader::new(stream), patience })
+    }
+
+    pub(crate) async fn send(&mut self, mut bytes: &[u8]) -> Result<()> {
+        while !bytes.is_empty() {
+            match within(self.patience, self.stream.write(bytes)).await? {
+                0 => return Err(ErrorKind::WriteZero.into()),
+                written => bytes = &bytes[written..],
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the next line, without its end.
+    pub(crate) async fn receive_line(&mut self) -> Result<Vec<u8>> {
+        let mut line = Vec::new();
+        let mut limited = (&mut self.stream).take(LINE_BYTES_MAX);
+        within(self.patience, limited.read_until(b'\n', &mut line)).await?;
+        let text = line.strip_suffix(b"\r\n").ok_or(ErrorKind::UnexpectedEof)?;
+        Ok(text.to_vec())
+    }
+}
+
+async fn within<T>(patience: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::time::timeout(patience, work).await.map_err(|_| Error::from(ErrorKind::TimedOut))?
+}
+
+/// The links that wait for their next use, by any worker. Without them, moving a million keys one by
+/// one would use up the ports of the machine.
+#[derive(Default, Clone)]
+pub(crate) struct IdleLinks(Arc<Mutex<Idle>>);
+
+#[derive(Default)]
+struct Idle {
+    /// The oldest is first.
+    links: Vec<(Destination, std::net::TcpStream, Instant)>,
+    is_watched: bool,
+}
+
+impl IdleLinks {
+    pub(crate) fn count(&self) -> usize {
+        self.idle().links.len()
+    }
+
+    /// The other side may have closed the link meanwhile.
+    pub(crate) fn take(&self, destination: &Destination, patience: Duration) -> Option<Link> {
+        let mut idle = self.idle();
+        let index = idle.links.iter().rposition(|(other, ..)| other == destination)?;
+        let (_, stream, _) = idle.links.remove(index);
+        Some(Link { stream: BufReader::new(TcpStream::from_std(stream).ok()?), patience })
+    }
+
+    /// Keeps a link on which no reply is outstanding.
+    pub(crate) fn keep(&self, destination: Destination, link: Link) {
+        if !link.stream.buffer().is_empty() {
+            return;
+        }
+        let Ok(stream) = link.stream.into_inner().into_std() else { return };
+        let mut idle = self.idle();
+        if idle.links.len() == IDLE_LINKS_MAX {
+            idle.links.remove(0);
+        }
+        idle.links.push((destination, stream, Instant::now()));
+        if !std::mem::replace(&mut idle.is_watched, true) {
+            tokio::spawn(self.clone().close_old_ones());
+        }
+    }
+
+    async fn close_old_ones(self) {
+        loop {
+            tokio::time::sleep(LOOK_FOR_IDLE_EVERY).await;
+            let mut idle = self.idle();
+            idle.links.retain(|(.., used_at)| used_at.elapsed() < IDLE_TIME_MAX);
+            if idle.links.is_empty() {
+                idle.is_watched = false;
+                return;
+            }
+        }
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Idle> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Appends a request with these words.
+pub fn push_request(out: &mut Vec<u8>, words: &[&[u8]]) {
+    out.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
+    for word in words {
+        out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
+        out.extend_from_slice(word);
+        out.extend_from_slice(b"\r\n");
+    }
+}

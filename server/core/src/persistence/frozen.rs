@@ -1,0 +1,92 @@
+//! [`Frozen`]: a checkpoint that is read once, and removed afterwards.
+
+use std::sync::Arc;
+
+use ferrokit_engine::{Error, Result, StoppableClock};
+use ferrokit_redis::{KeySet, Store, Transaction};
+use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::{DirLock, Host};
+
+use super::Persistence;
+use super::checkpoints::CheckpointPaths;
+
+const OPERATION: &str = "sync";
+/// How often a checkpoint is taken while clients write, if each meets a commit of several batches.
+const ATTEMPTS: usize = 2;
+
+/// Its calls block.
+pub struct Frozen<'p> {
+    persistence: &'p Persistence,
+    paths: CheckpointPaths,
+    /// The directory of the checkpoint.
+    pub path: String,
+    lock: Option<Box<dyn DirLock>>,
+}
+
+impl<'p> Frozen<'p> {
+    /// Makes the directory, for the client with this id.
+    pub fn begin(persistence: &'p Persistence, client: u64) -> Result<Self> {
+        let host = &persistence.host;
+        let paths = CheckpointPaths::of_frozen(&persistence.settings, client);
+        let (path, lock) = host.wait(paths.begin(&*host.fs, host.env.clock.now()))?;
+        Ok(Self { persistence, paths, path, lock: Some(lock) })
+    }
+
+    /// Writes the checkpoint.
+    ///
+    /// # Errors
+    /// `Unsupported` if the engine takes none; those of the checkpoint.
+    pub fn take(&self) -> Result<()> {
+        let host = &self.persistence.host;
+        let why =
+            "this engine takes no checkpoints; stop the server, and use ferrokit-server export";
+        let checkpoint = self.persistence.engine().as_checkpoint();
+        let checkpoint = checkpoint.ok_or_else(|| Error::unsupported(OPERATION, why))?;
+        host.fs.remove_dir_all(&self.path)?;
+        host.wait(checkpoint.checkpoint(&self.path)).map(drop)
+    }
+
+    /// Writes the checkpoint, and opens it read-only.
+    pub fn take_store(&self) -> Result<Store> {
+        self.take_store_on(&self.persistence.host)
+    }
+
+    /// Like `take_store`, but no key of the checkpoint expires.
+    pub fn take_timeless_store(&self) -> Result<Store> {
+        let mut host = self.persistence.host.clone();
+        host.env.clock = Arc::new(StoppableClock::stopped(host.env.clock));
+        self.take_store_on(&host)
+    }
+
+    fn take_store_on(&self, host: &Host) -> Result<Store> {
+        for _ in 0..ATTEMPTS {
+            let store = self.take_and_open(host)?;
+            if !host.wait(store.has_unfinished_commit())? {
+                return Ok(store);
+            }
+        }
+        let _no_writers = host.wait(Transaction::begin(self.persistence.store(), KeySet::all()));
+        self.take_and_open(host)
+    }
+
+    fn take_and_open(&self, host: &Host) -> Result<Store> {
+        self.take()?;
+        let url = self.persistence.settings.engine_url();
+        let engine = url.split(':').next().unwrap_or_default();
+        let options = url.split_once('?').map(|(_, it)| format!("&{it}")).unwrap_or_default();
+        let url = format!("{engine}:?read_only=true{options}");
+        Ok(Store::without_accesses(ferrokit_engines::open_at(host, &url, &self.path)?, &host.env))
+    }
+
+    /// The path for one more file, which is removed with the checkpoint.
+    pub fn scratch_path(&self) -> String {
+        join(self.paths.unfinished(), "scratch")
+    }
+}
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        self.lock = None;
+        self.paths.discard_unfinished(&*self.persistence.host.fs, None);
+    }
+}

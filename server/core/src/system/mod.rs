@@ -1,0 +1,20 @@
+//! The process that the server runs in: its memory, its descriptors and its clocks.
+
+#[expect(unsafe_code, reason = "the allocator of the process")]
+pub mod allocator;
+pub(crate) mod descriptors;
+mod instance;
+pub(crate) mod lazy_free;
+mod micros_clock;
+pub(crate) mod process;
+mod quiet;
+pub mod rounds;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub(crate) use instance::Instance;
+
+/// Locks a mutex. A panic ends one connection, so a poisoned lock must not stop the others.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,114 @@
+//! The periodic jobs of a worker.
+
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ferrokit_redis::Tally;
+
+use super::Worker;
+use crate::clients::client::{ClientFlags, Ending};
+use crate::commands::Services;
+use crate::statistics::counters::Rates;
+
+/// Runs once a second: it updates the uptime and the rates, and ends connections that are silent or
+/// do not read their replies. On one worker it also does the sync of `appendfsync everysec` and the
+/// saves.
+pub(super) async fn run_housekeeping(worker: Rc<Worker>) {
+    let services = &worker.services;
+    let mut ticks = tokio::time::interval(Duration::from_secs(1));
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut rates = Rates::new(worker.stats());
+    let start = services.monotonic();
+    loop {
+        ticks.tick().await;
+        rates.tick();
+        crate::system::allocator::release_idle_pages();
+        let now = (services.monotonic() - start).as_secs();
+        services.instance.uptime_secs.fetch_max(now, Ordering::Relaxed);
+        let is_paused = services.instance.pauses_jobs.load(Ordering::Relaxed);
+        if !is_paused {
+            end_stalled_clients(&worker, services.instance.uptime());
+        }
+        if worker.index == 0 {
+            services.instance.quiet.wake();
+            services.features.iter().for_each(|feature| feature.tick());
+            services.persistence.sync_if_due().await;
+            services.persistence.probe_engine().await;
+            if !is_paused && !services.persistence.is_loading() {
+                services
+                    .persistence
+                    .saves()
+                    .tick(&services.settings, services.statistics.changes());
+            }
+        }
+    }
+}
+
+/// Runs ten times a second on one worker: the expiry cycle, measuring the data, eviction of what
+/// exceeds `maxmemory`, and the upkeep of the features. On a server that has nothing to do it
+/// runs once a second.
+pub(super) async fn run_expiry(worker: Rc<Worker>) {
+    if worker.index != 0 {
+        return;
+    }
+    let services = &worker.services;
+    let mut ticks = tokio::time::interval(Duration::from_millis(100));
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut offset = 0;
+    loop {
+        if may_rest(services, &mut offset) {
+            services.instance.quiet.rest().await;
+        }
+        ticks.tick().await;
+        let is_active = services.instance.expires_actively.load(Ordering::Relaxed)
+            && !services.instance.pauses_jobs.load(Ordering::Relaxed)
+            && !services.persistence.is_loading();
+        if is_active {
+            services.run_expiry_step().await;
+        }
+        if !services.persistence.is_loading() {
+            services.store().tick();
+            let mut tally = Tally::default();
+            services.persistence.evict_surplus(&mut tally).await;
+            worker.stats().add(&tally);
+            for feature in services.features.iter() {
+                feature.upkeep(services).await;
+            }
+        }
+    }
+}
+
+/// `last_offset` is the end of the log at the last call. A primary or a move writes without a client.
+fn may_rest(services: &Services, last_offset: &mut u64) -> bool {
+    if !services.instance.quiet.has_lasted() || services.persistence.is_loading() {
+        return false;
+    }
+    let offset = services.replica_set.as_ref().map_or(0, |it| it.offset(services.store()));
+    std::mem::replace(last_offset, offset) == offset
+        && services.settings.maxmemory.get() == 0
+        && !services.store().has_cycle_work()
+}
+
+fn end_stalled_clients(worker: &Worker, now: u64) {
+    let limits = &worker.services.limits;
+    let idle_secs_max = worker.services.settings.timeout.get_unsigned();
+    worker.services.clients.table.for_each_of(worker.index, |client| {
+        let stalled_since = client.stalled_since.load(Ordering::Relaxed);
+        let stalled = if stalled_since == 0 { 0 } else { now.saturating_sub(stalled_since) };
+        if stalled > limits.output_stall.as_secs() {
+            tracing::warn!(client = %client.peer, "disconnected: it does not take its replies");
+            worker.stats().output_disconnections.add(1);
+            client.end(Ending::Cut);
+        }
+        if client.is_over_soft_limit(now) {
+            client.end_over_limit();
+        }
+        let waits = ClientFlags::PUBSUB | ClientFlags::MONITOR | ClientFlags::BLOCKED;
+        let is_exempt = client.is(waits | ClientFlags::REPLICA | ClientFlags::PRIMARY);
+        let idle = now.saturating_sub(client.last_active_at.load(Ordering::Relaxed));
+        if !is_exempt && idle_secs_max > 0 && idle > idle_secs_max {
+            client.end(Ending::Finish);
+        }
+    });
+}

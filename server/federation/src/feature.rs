@@ -1,0 +1,54 @@
+//! How federation and policies plug into the core.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use ferrokit_engine::{Error, Result};
+use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::commands::builtin::info::{Shown, Text};
+use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::seams::{Assembly, Feature};
+use ferrokit_server_core::configuration::settings::change::Subsystem;
+use ferrokit_server_core::configuration::settings::value::Problem;
+
+use crate::prefixes::{Prefixes, SessionRules};
+use crate::{info, metrics};
+
+/// Adds routes and policies to a server.
+pub fn install(assembly: &mut Assembly) -> Result<Arc<Prefixes>> {
+    let prefixes = Arc::new(Prefixes::new(Arc::clone(&assembly.rules_version)));
+    prefixes
+        .configure(&assembly.settings, assembly.workers)
+        .map_err(|why| Error::invalid("federation", why))?;
+    let of_sessions = Arc::clone(&prefixes);
+    assembly.new_rules =
+        Some(Arc::new(move || Arc::new(SessionRules::new(Arc::clone(&of_sessions)))));
+    assembly.features.push(Arc::clone(&prefixes) as _);
+    Ok(prefixes)
+}
+
+#[async_trait(?Send)]
+impl Feature for Prefixes {
+    fn reconfigure(&self, services: &Services, subsystem: Subsystem) -> Result<(), Problem> {
+        if subsystem == Subsystem::Prefixes {
+            self.configure(&services.settings, services.listening.workers())?;
+            // A blocked client then looks whether its keys have another server.
+            services.clients.table.all().iter().for_each(|client| client.wake());
+        }
+        Ok(())
+    }
+
+    fn section(&self) -> Option<(&'static str, Shown)> {
+        Some(("federation", Shown::ByDefault))
+    }
+
+    async fn info(&self, _: &Context<'_>, section: &str, out: &mut Text) {
+        if section == "federation" {
+            info::federation(self, out);
+        }
+    }
+
+    async fn metrics(&self, _: &Arc<Services>, out: &mut String) {
+        metrics::write(out, self);
+    }
+}

@@ -1,0 +1,248 @@
+//! The commands that change pipelines.
+//!
+//! Each is one transaction over all keys. A pipeline commits within a transaction too, and checks its
+//! definition there. So it writes nothing by an old definition once the command is answered.
+
+use std::sync::Arc;
+
+use ferrokit_module::{Outcome, Reach};
+use ferrokit_protocol::{Reply, parse_integer};
+use ferrokit_redis::feeds::Feed;
+use ferrokit_redis::streams::StreamId;
+use ferrokit_redis::{Db, KeySet, Refusal, Result};
+use ferrokit_server_core::commands::context::Context;
+
+use super::{Gather, NO_SUCH_PIPELINE, on_all_shards, owns};
+use crate::pipelines::access::PipelineAccess;
+use crate::pipelines::catalog::{self, Catalog, PIPELINES_MAX};
+use crate::pipelines::definition::Definition;
+use crate::pipelines::options::Words;
+use crate::pipelines::transform::Transform;
+use crate::pipelines::{Pipelines, mistake, sources, targets};
+
+/// The definitions before a command.
+struct Known {
+    catalog: Arc<Catalog>,
+    feeds: Vec<Feed>,
+}
+
+/// What a command does to one pipeline.
+#[derive(Default)]
+struct Change {
+    before: Option<Definition>,
+    after: Option<Definition>,
+    /// The id after which the pipeline continues, if its position changes.
+    position: Option<StreamId>,
+}
+
+pub(super) async fn create(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Outcome {
+    let (words, epoch) = words_and_epoch(cx)?;
+    let (definition, start) = Words(&words).new_definition()?;
+    let user = cx.session.user_name().to_vec();
+    let definition = Definition { database: cx.session.keyspace, user, epoch, ..definition };
+    let plan = |cx: &Context<'_>, known: &Known| {
+        check_new(cx, pipelines, known, &definition)?;
+        if known.catalog.get(cx.args.at(1)).is_some() {
+            return Err(mistake("a pipeline with this name exists"));
+        }
+        if known.catalog.count() >= PIPELINES_MAX {
+            return Err(mistake(format!("a server has at most {PIPELINES_MAX} pipelines")));
+        }
+        Ok(Change { before: None, after: Some(definition), position: Some(start) })
+    };
+    change(cx, pipelines, Some(epoch), plan, reply_ok).await
+}
+
+pub(super) async fn alter(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Outcome {
+    let plan = |cx: &Context<'_>, known: &Known| {
+        edit(cx, known, |definition| {
+            Words(&Vec::from_iter(cx.args.from(2))).alter(definition)?;
+            definition.user = cx.session.user_name().to_vec();
+            check_new(cx, pipelines, known, definition)
+        })
+    };
+    change(cx, pipelines, None, plan, reply_ok).await
+}
+
+pub(super) async fn pause(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Outcome {
+    set_paused(cx, pipelines, true).await
+}
+
+pub(super) async fn resume(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Outcome {
+    set_paused(cx, pipelines, false).await
+}
+
+async fn set_paused(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>, is_paused: bool) -> Outcome {
+    let plan = |cx: &Context<'_>, known: &Known| {
+        edit(cx, known, |definition| {
+            definition.is_paused = is_paused;
+            Ok(())
+        })
+    };
+    change(cx, pipelines, None, plan, reply_ok).await
+}
+
+pub(super) async fn rewind(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Outcome {
+    let (words, epoch) = words_and_epoch(cx)?;
+    let [_, id] = words[..] else { return Err(Refusal::wrong_arity(cx.entry.name)) };
+    let position = Some(Words(&[id]).position()?);
+    let plan = |cx: &Context<'_>, known: &Known| {
+        let change = edit(cx, known, |definition| {
+            definition.epoch = epoch;
+            Ok(())
+        })?;
+        Ok(Change { position, ..change })
+    };
+    change(cx, pipelines, Some(epoch), plan, reply_sum).await
+}
+
+/// A shard that lacks the pipeline does not refuse, so this also cleans up after a creation that has
+/// reached only some shards.
+pub(super) async fn drop(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Outcome {
+    let plan = |cx: &Context<'_>, known: &Known| match known.catalog.get(cx.args.at(1)) {
+        Some(_) => Ok(Change { after: None, ..edit(cx, known, |_| Ok(()))? }),
+        None => Ok(Change::default()),
+    };
+    change(cx, pipelines, None, plan, reply_ok).await
+}
+
+/// The arguments after the command's name, and a new epoch. The server that the client has asked
+/// draws it, and the shards get it as a last argument.
+fn words_and_epoch<'c>(cx: &Context<'c>) -> Result<(Vec<&'c [u8]>, u64)> {
+    let mut words: Vec<&[u8]> = cx.args.from(1).collect();
+    if cx.session.routing.reach(cx)? != Reach::Part {
+        // It must fit an integer of the protocol.
+        return Ok((words, cx.services.host.env.random.next_u64() >> 1));
+    }
+    let epoch = words.pop().and_then(parse_integer).and_then(|it| u64::try_from(it).ok());
+    Ok((words, epoch.ok_or(Refusal::SYNTAX)?))
+}
+
+/// The change of the pipeline that the first argument names.
+fn edit(
+    cx: &Context<'_>,
+    known: &Known,
+    edit: impl FnOnce(&mut Definition) -> Outcome,
+) -> Result<Change> {
+    let before = Definition::clone(known.catalog.get(cx.args.at(1)).ok_or(NO_SUCH_PIPELINE)?);
+    check_access(cx, &before)?;
+    let mut after = before.clone();
+    edit(&mut after)?;
+    Ok(Change { before: Some(before), after: Some(after), position: None })
+}
+
+fn check_access(cx: &Context<'_>, definition: &Definition) -> Outcome {
+    let permissions = &cx.session.login.user().permissions();
+    PipelineAccess { services: cx.services, permissions, definition }.check_running()
+}
+
+fn check_new(
+    cx: &Context<'_>,
+    pipelines: &Arc<Pipelines>,
+    known: &Known,
+    definition: &Definition,
+) -> Outcome {
+    check_access(cx, definition)?;
+    let settings = &cx.services.settings;
+    if let Some(sink) = definition.sink()
+        && pipelines.sink(sink).is_none()
+    {
+        return Err(mistake(format!("pipeline-sinks declares no sink '{sink}'")));
+    }
+    if let Some(function) = &definition.function {
+        Transform::new(function, settings, &cx.services.scripts)?;
+    }
+    known.catalog.check_targets(&known.feeds, definition)
+}
+
+/// Plans and makes a change on all shards. A shard answers with the number of entries after a new
+/// position, or with nothing if it has changed nothing.
+async fn change(
+    cx: &mut Context<'_>,
+    pipelines: &Arc<Pipelines>,
+    epoch: Option<u64>,
+    plan: impl FnOnce(&Context<'_>, &Known) -> Result<Change>,
+    gather: Gather,
+) -> Outcome {
+    let further = Vec::from_iter(epoch.map(|epoch| epoch.to_string().into_bytes()));
+    let answer = async |cx: &mut Context<'_>| {
+        let mut scope = cx.db.begin_logged(KeySet::all()).await;
+        let catalog = pipelines.catalog(&mut cx.db.within(&mut scope)).await?;
+        let known = Known { catalog, feeds: cx.services.store().feeds().await? };
+        let change = plan(cx, &known)?;
+        let Some(steps) = Steps::of(cx, &known.feeds, &change) else { return Ok(Vec::new()) };
+        let mut inside = cx.db.within(&mut scope);
+        let lag = steps.take(&mut inside.at(steps.definition.database)).await?;
+        cx.db.commit(scope).await?;
+        if change.after.is_none() {
+            pipelines.retain_statuses(|name| name != steps.definition.name);
+        }
+        Ok(lag.to_string().into_bytes())
+    };
+    on_all_shards(cx, &further, answer, gather).await
+}
+
+/// This shard's part of a change.
+struct Steps<'c> {
+    change: &'c Change,
+    definition: &'c Definition,
+    sources: Vec<Vec<u8>>,
+    /// The streams that the pipeline writes no more.
+    former_targets: Vec<&'c [u8]>,
+}
+
+impl<'c> Steps<'c> {
+    fn of(cx: &Context<'_>, feeds: &[Feed], change: &'c Change) -> Option<Self> {
+        let definition = change.after.as_ref().or(change.before.as_ref())?;
+        let mut sources = sources::keys(feeds, definition);
+        sources.retain(|key| owns(cx, key));
+        let target_keys = |of: &'c Option<Definition>| {
+            of.iter().flat_map(Definition::targets).map(|target| target.key.as_slice())
+        };
+        let is_former = |key: &&[u8]| !target_keys(&change.after).any(|kept| kept == *key);
+        let former = target_keys(&change.before).filter(is_former).filter(|key| owns(cx, key));
+        Some(Self { change, definition, sources, former_targets: former.collect() })
+    }
+
+    /// Returns how many entries follow a new position.
+    async fn take(&self, db: &mut Db<'_>) -> Result<usize> {
+        let group = &self.definition.group();
+        // A source of another type is refused before the first write, which EXEC would keep.
+        let mut backlogs = Vec::new();
+        if let Some(position) = self.change.position {
+            for key in &self.sources {
+                backlogs.push(db.stream_backlog_after(key, position).await?);
+            }
+        }
+        if self.change.after.is_some() {
+            catalog::save(db, self.definition).await?;
+        } else {
+            catalog::remove(db, self.definition).await?;
+            for key in &self.sources {
+                if sources::has_group(db, key, group).await? {
+                    db.stream_remove_group(key, group).await?;
+                }
+            }
+        }
+        for (key, backlog) in self.sources.iter().zip(&backlogs) {
+            sources::set_position(db, key, group, sources::start_of(backlog)).await?;
+        }
+        for key in &self.former_targets {
+            targets::remove_receipts(db, self.definition, key).await?;
+        }
+        Ok(backlogs.iter().map(|backlog| backlog.len).sum())
+    }
+}
+
+fn reply_ok(answers: Vec<Vec<u8>>, reply: &mut Reply) -> Outcome {
+    if answers.iter().all(Vec::is_empty) {
+        return Err(NO_SUCH_PIPELINE);
+    }
+    reply.ok();
+    Ok(())
+}
+
+fn reply_sum(answers: Vec<Vec<u8>>, reply: &mut Reply) -> Outcome {
+    reply.integer(answers.iter().filter_map(|answer| parse_integer(answer)).sum());
+    Ok(())
+}

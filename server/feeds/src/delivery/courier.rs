@@ -1,0 +1,293 @@
+//! [`Courier`]: carries the entries of one source stream to a pipeline's destination.
+//!
+//! An attempt reads a batch after the position, transforms it, sends what leaves this slot, and then
+//! commits. The commit moves the position and writes the other streams, in one transaction. After a
+//! failure the next attempt reads again, so a pipeline holds one batch however far behind it is.
+//!
+//! A stop cancels an attempt anywhere but in its commit.
+
+use std::time::Duration;
+
+use ferrokit_redis::streams::{Backlog, BatchLimits, StreamEntry};
+use ferrokit_redis::{Refusal, Tally};
+use ferrokit_sinks::{Batch, Sink};
+use tokio::time::{sleep, timeout};
+
+use super::assignment::{Assignment, Ending, GATE_PERIOD};
+use super::parent::Parent;
+use super::remote::Remote;
+use super::retry::{Blame, Failure, Retries};
+use super::step::Step;
+use crate::pipelines::transform::{Transform, Verdict};
+
+/// Half of what Kafka takes in one request by default, since JSON adds to it.
+const BATCH_BYTES: usize = 512 << 10;
+/// An idle thread looks so often for a change of its source that wakes no waiter, such as a trim.
+const IDLE_PERIOD: Duration = Duration::from_secs(1);
+const GAP_ADVICE: &str = "PIPELINE.REWIND or ONGAP CONTINUE accepts the loss";
+
+/// The body of a thread.
+pub(super) fn run(assignment: &Assignment) {
+    let Assignment { status, source, .. } = assignment;
+    match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => {
+            runtime.block_on(Courier::new(assignment).run());
+            // A request that was given up may still wait for its timeout.
+            runtime.shutdown_background();
+            status.set_error(source, None);
+        }
+        Err(error) => _ = status.set_error(source, Some(format!("it cannot start: {error}"))),
+    }
+}
+
+struct Courier<'c> {
+    assignment: &'c Assignment,
+    group: Vec<u8>,
+    retries: Retries<'c>,
+    /// These two are made at their first use, where a failure is reported and retried.
+    transform: Option<Transform>,
+    sink: Option<Box<dyn Sink>>,
+    remote: Option<Remote<'c>>,
+}
+
+impl<'c> Courier<'c> {
+    fn new(assignment: &'c Assignment) -> Self {
+        Self {
+            assignment,
+            group: assignment.definition.group(),
+            retries: Retries::new(&assignment.definition),
+            transform: None,
+            sink: None,
+            remote: assignment.services.cluster.as_ref().map(|it| Remote::new(assignment, it)),
+        }
+    }
+
+    async fn run(mut self) {
+        while self.attempt().await.is_some() {}
+    }
+
+    /// `None` if the thread is stopped.
+    async fn attempt(&mut self) -> Option<()> {
+        let assignment = self.assignment;
+        let step = match assignment.unless_stopped(self.prepare()).await? {
+            Ok(step) => step,
+            Err(failure) => return self.back_off(&failure).await,
+        };
+        match self.carry_out(&step).await? {
+            Ok(Ending::Committed) => self.note_success(&step),
+            // If the definition has changed, the supervisor ends this thread meanwhile.
+            Ok(_) => assignment.unless_stopped(sleep(GATE_PERIOD)).await?,
+            Err(failure) if self.retries.narrow_down(&step, &failure) => {
+                assignment.status.retries.add(1);
+            }
+            Err(failure) => self.back_off(&failure).await?,
+        }
+        Some(())
+    }
+
+    async fn back_off(&mut self, failure: &Failure) -> Option<()> {
+        let assignment = self.assignment;
+        assignment.status.retries.add(1);
+        assignment.report(Some(&failure.text));
+        let random = assignment.services.host.env.random.next_u64();
+        assignment.unless_stopped(sleep(self.retries.next_pause(failure, random))).await
+    }
+
+    fn note_success(&mut self, step: &Step) {
+        let Assignment { status, definition, .. } = self.assignment;
+        let Step { originals, results, dead_letters, lost, .. } = step;
+        self.retries.note_success();
+        self.assignment.report(None);
+        if *lost > 0 || step.from.is_none() && self.assignment.must_have_group() {
+            let pipeline = &definition.name;
+            tracing::warn!(pipeline, lost, "a pipeline has passed a gap in its source");
+            status.lost.add(*lost);
+            status.gaps.add(1);
+        }
+        status.filtered.add((originals.len() - results.len() - dead_letters.len()) as u64);
+        status.failed.add(dead_letters.len() as u64);
+        status.delivered.add(results.len() as u64);
+    }
+
+    /// Waits for the next batch, and transforms it.
+    async fn prepare(&mut self) -> Result<Step, Failure> {
+        let Assignment { definition, .. } = self.assignment;
+        self.assignment.await_gate().await;
+        if definition.linger_ms > 0 {
+            self.await_backlog(1).await?;
+            let linger = Duration::from_millis(definition.linger_ms);
+            _ = timeout(linger, self.await_backlog(self.retries.batch_entries)).await;
+        }
+        let backlog = self.await_backlog(1).await?;
+        self.assignment.check_user()?;
+        let mut step = Step::new(backlog.as_ref());
+        if step.lost > 0 && !definition.passes_gaps {
+            let why = format!("entries of the source were removed unread: {}", step.lost);
+            return Err(Failure::other(&format!("{why}; {GAP_ADVICE}")));
+        }
+        for entry in backlog.into_iter().flat_map(|backlog| backlog.entries) {
+            if let Some(parent) = self.parent_of(&entry) {
+                // The part that it names may in turn wait for the entries before it.
+                if !step.originals.is_empty() {
+                    break;
+                }
+                self.await_parent(&parent).await?;
+            }
+            match self.add(&mut step, entry).await {
+                Err(failure) if step.originals.is_empty() => return Err(failure),
+                // The entries before it are delivered first.
+                Err(_) => break,
+                Ok(()) if step.bytes >= BATCH_BYTES => break,
+                Ok(()) => {}
+            }
+        }
+        Ok(step)
+    }
+
+    fn parent_of(&self, entry: &StreamEntry) -> Option<Parent> {
+        let Assignment { services, definition, source, .. } = self.assignment;
+        // Any other stream may have a copy of a marker.
+        Parent::of(entry).filter(|_| services.store().is_feed(definition.database, source))
+    }
+
+    async fn await_parent(&mut self, parent: &Parent) -> Result<(), Failure> {
+        let Some(remote) = &mut self.remote else { return Ok(()) };
+        while !remote.has_passed(parent).await? {
+            sleep(GATE_PERIOD).await;
+        }
+        Ok(())
+    }
+
+    /// Waits for so many entries, or for a gap. `None` if the source needs a group.
+    async fn await_backlog(&self, len_min: usize) -> Result<Option<Backlog>, Failure> {
+        let Assignment { services, definition, source, .. } = self.assignment;
+        // A wait for more entries would copy the first ones at each write.
+        let entries = if len_min == 1 { self.retries.batch_entries } else { 0 };
+        let limits = BatchLimits { entries, bytes: BATCH_BYTES };
+        let mut tally = Tally::default();
+        let mut db = self.assignment.db(&mut tally);
+        let mut waiter = None;
+        loop {
+            match db.stream_backlog(source, &self.group, limits).await? {
+                Some(backlog) if backlog.len >= len_min || backlog.lost > 0 => {
+                    return Ok(Some(backlog));
+                }
+                // A source that has moved to another shard is no loss.
+                None if !self.assignment.may_write() => {}
+                None if self.assignment.must_have_group() && !definition.passes_gaps => {
+                    let why = "the source or the pipeline's group in it was removed";
+                    return Err(Failure::other(&format!("{why}; {GAP_ADVICE}")));
+                }
+                None if db.key_info(source).await?.is_some() => return Ok(None),
+                Some(backlog) if backlog.len > 0 => {}
+                Some(_) | None => self.assignment.report(None),
+            }
+            let waiter = waiter.get_or_insert_with(|| db.wait_in_group(&[source], &self.group));
+            timeout(IDLE_PERIOD, waiter.turn(services.store())).await.unwrap_or(Ok(()))?;
+        }
+    }
+
+    /// Fails if the entry fails for good, and the pipeline has no stream for that.
+    async fn add(&mut self, step: &mut Step, entry: StreamEntry) -> Result<(), Failure> {
+        let Assignment { definition, source, .. } = self.assignment;
+        match self.judge(&entry).await? {
+            Verdict::Keep => step.add_result(entry.clone()),
+            Verdict::Drop => {}
+            Verdict::Replace(fields) => step.add_result(StreamEntry { id: entry.id, fields }),
+            Verdict::Fail(error) if definition.dead_letters.is_some() => {
+                let error = Failure::new(Blame::Entries, &error).text;
+                step.add_dead_letter(
+                    [definition.name.as_bytes(), source, error.as_bytes()],
+                    &entry,
+                );
+            }
+            Verdict::Fail(error) => return Err(Failure::other(&format!("{}: {error}", entry.id))),
+        }
+        step.originals.push(entry);
+        Ok(())
+    }
+
+    async fn judge(&mut self, entry: &StreamEntry) -> Result<Verdict, Refusal> {
+        let Assignment { services, definition, .. } = self.assignment;
+        if let Some((_, error)) = self.retries.condemned.as_ref().filter(|it| it.0 == entry.id) {
+            return Ok(Verdict::Fail(error.clone()));
+        }
+        let Some(function) = &definition.function else { return Ok(Verdict::Keep) };
+        let transform = match &mut self.transform {
+            Some(transform) => transform,
+            absent => {
+                absent.insert(Transform::new(function, &services.settings, &services.scripts)?)
+            }
+        };
+        let clock = &*services.host.env.clock;
+        transform.apply(entry, &services.settings, &services.scripts, clock).await
+    }
+
+    /// `None` if the thread is stopped.
+    async fn carry_out(&mut self, step: &Step) -> Option<Result<Ending, Failure>> {
+        let assignment = self.assignment;
+        match assignment.unless_stopped(self.send(step)).await? {
+            Ok(None) => {}
+            Ok(Some(ending)) => return Some(Ok(ending)),
+            Err(failure) => return Some(Err(failure)),
+        }
+        // A batch that was sent waits for its commit, rather than being sent again.
+        loop {
+            match assignment.commit(step).await {
+                Ok(Ending::Held) => assignment.unless_stopped(assignment.await_gate()).await?,
+                Ok(ending) => return Some(Ok(ending)),
+                Err(refusal) => {
+                    assignment.services.persistence.note_refusal(&refusal);
+                    return Some(Err(refusal.into()));
+                }
+            }
+            assignment.unless_stopped(sleep(GATE_PERIOD)).await?;
+        }
+    }
+
+    /// Sends what the commit cannot write. Returns an ending if the attempt must not go on.
+    async fn send(&mut self, step: &Step) -> Result<Option<Ending>, Failure> {
+        let assignment = self.assignment;
+        let Assignment { services, definition, .. } = assignment;
+        let mut remote_writes: Vec<_> = step.writes(definition).collect();
+        remote_writes.retain(|(target, _)| assignment.is_remote(&target.key));
+        let sink = definition.sink().filter(|_| !step.results.is_empty());
+        if sink.is_some() || !remote_writes.is_empty() {
+            assignment.secure_source().await?;
+        }
+        let catalog = services.pipelines.catalog(&mut assignment.db(&mut Tally::default())).await?;
+        if !assignment.is_current_in(&catalog) {
+            return Ok(Some(Ending::Outdated));
+        }
+        if !assignment.may_write() {
+            return Ok(Some(Ending::Held));
+        }
+        // A feed that closes a loop may be younger than the pipeline.
+        catalog.check_targets(&services.store().feeds().await?, definition)?;
+        if let Some(sink) = sink {
+            self.send_to_sink(sink, step).await?;
+        }
+        if let Some(remote) = &mut self.remote {
+            for (target, entries) in remote_writes {
+                remote.append(&target.key, entries).await?;
+            }
+        }
+        Ok(None)
+    }
+
+    async fn send_to_sink(&mut self, name: &str, step: &Step) -> Result<(), Failure> {
+        let Assignment { services, definition, source, .. } = self.assignment;
+        let sink = match &mut self.sink {
+            Some(sink) => sink,
+            absent => {
+                let undeclared = || format!("pipeline-sinks declares no sink '{name}'");
+                let declaration =
+                    services.pipelines.sink(name).ok_or_else(|| Failure::other(&undeclared()))?;
+                absent.insert(declaration.open().map_err(|it| Failure::other(&it.to_string()))?)
+            }
+        };
+        let messages = &step.messages(&definition.name, source);
+        let sent_at_ms = services.host.env.clock.now().0;
+        Ok(sink.send(Batch { messages, origin: source, sent_at_ms }).await?)
+    }
+}

@@ -1,0 +1,50 @@
+//! Runs the pipelines: a thread for each source stream that this server is the primary of.
+//!
+//! A thread keeps nothing that must last. So a change of a definition, of the role or of the slots
+//! only ends threads and begins others. `docs/design.md` has the design.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `supervisor` | begins and ends the threads, and measures the lag |
+//! | `courier` | the loop of one thread: read, transform, send, commit |
+//! | `assignment` | what a thread asks of the server: permissions, durability, the commit |
+//! | `step` | one batch on its way |
+//! | `retry` | what follows a failure |
+//! | `remote` | a stream in another slot |
+
+mod assignment;
+mod courier;
+mod parent;
+mod remote;
+mod retry;
+mod step;
+mod supervisor;
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use ferrokit_server_cluster::state::Clustering;
+use ferrokit_server_core::commands::Services;
+use ferrokit_server_federation::prefixes::Prefixes;
+use ferrokit_server_replication::state::Replication;
+
+use crate::pipelines::Pipelines;
+
+pub(crate) use supervisor::job;
+
+/// The services of the default tenant, with the features that a delivery meets.
+pub(crate) struct PipelineServices {
+    pub(crate) core: Arc<Services>,
+    pub(crate) pipelines: Arc<Pipelines>,
+    pub(crate) replication: Arc<Replication>,
+    pub(crate) cluster: Option<Arc<Clustering>>,
+    pub(crate) prefixes: Arc<Prefixes>,
+}
+
+impl Deref for PipelineServices {
+    type Target = Arc<Services>;
+
+    fn deref(&self) -> &Arc<Services> {
+        &self.core
+    }
+}

@@ -1,0 +1,89 @@
+//! How feeds and pipelines plug into the core.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use ferrokit_engine::Result;
+use ferrokit_module::JobBody;
+use ferrokit_server_cluster::state::Clustering;
+use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::commands::builtin::info::{Shown, Text};
+use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::seams::{Assembly, Feature};
+use ferrokit_server_core::commands::tenancy::Scope;
+use ferrokit_server_federation::prefixes::Prefixes;
+use ferrokit_server_replication::state::Replication;
+
+use crate::delivery::{self, PipelineServices};
+use crate::pipelines::{self, Pipelines};
+use crate::{cdc, commands};
+
+/// Adds feeds and pipelines to a server.
+pub fn install(
+    assembly: &mut Assembly,
+    replication: Arc<Replication>,
+    cluster: Option<Arc<Clustering>>,
+    prefixes: Arc<Prefixes>,
+) -> Result<()> {
+    cdc::declare(assembly.commands(Some(Scope::Tenant)));
+    assembly.features.push(Arc::new(Feeds));
+    let pipelines = Arc::new(Pipelines::new(&assembly.settings)?);
+    commands::declare(assembly.commands(Some(Scope::Server)), &pipelines);
+    assembly.features.push(Arc::new(Delivery { pipelines, replication, cluster, prefixes }));
+    Ok(())
+}
+
+struct Feeds;
+
+#[async_trait(?Send)]
+impl Feature for Feeds {
+    fn section(&self) -> Option<(&'static str, Shown)> {
+        Some(("cdc", Shown::WithAll))
+    }
+
+    async fn info(&self, cx: &Context<'_>, section: &str, out: &mut Text) {
+        if section == "cdc" {
+            cdc::info::feeds(cx, out).await;
+        }
+    }
+
+    async fn metrics(&self, server: &Arc<Services>, out: &mut String) {
+        if !server.persistence.is_loading() {
+            cdc::metrics::write(out, server.store()).await;
+        }
+    }
+}
+
+struct Delivery {
+    pipelines: Arc<Pipelines>,
+    replication: Arc<Replication>,
+    cluster: Option<Arc<Clustering>>,
+    prefixes: Arc<Prefixes>,
+}
+
+#[async_trait(?Send)]
+impl Feature for Delivery {
+    fn job(self: Arc<Self>, server: &Arc<Services>) -> Option<(&'static str, JobBody)> {
+        Some(delivery::job(Arc::new(PipelineServices {
+            core: Arc::clone(server),
+            pipelines: Arc::clone(&self.pipelines),
+            replication: Arc::clone(&self.replication),
+            cluster: self.cluster.clone(),
+            prefixes: Arc::clone(&self.prefixes),
+        })))
+    }
+
+    fn section(&self) -> Option<(&'static str, Shown)> {
+        Some(("pipelines", Shown::ByDefault))
+    }
+
+    async fn info(&self, _: &Context<'_>, section: &str, out: &mut Text) {
+        if section == "pipelines" {
+            pipelines::info::pipelines(&self.pipelines, out);
+        }
+    }
+
+    async fn metrics(&self, _: &Arc<Services>, out: &mut String) {
+        pipelines::metrics::write(out, &self.pipelines);
+    }
+}

@@ -1,0 +1,116 @@
+//! [`Pipelines`]: what pipelines are, and what they have done. The room `delivery` runs them.
+//!
+//! The store has all that must last: the definitions are records, and a position is a consumer
+//! group. `docs/design.md` has the design.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`definition`], [`options`] | a pipeline and its stored form; the words that define it |
+//! | [`catalog`] | all definitions, and the loops that they must not form |
+//! | [`sources`] | the streams that a pipeline reads, and its position in them |
+//! | [`transform`] | its function |
+//! | [`targets`] | the streams that it writes |
+//! | [`status`] | its counters, and why it does not get on |
+//! | [`access`] | whether a user may run it |
+//! | [`info`], [`metrics`] | what monitoring sees |
+
+pub(crate) mod access;
+pub(crate) mod catalog;
+pub(crate) mod definition;
+pub(crate) mod info;
+pub(crate) mod metrics;
+pub(crate) mod options;
+pub(crate) mod sources;
+pub(crate) mod status;
+pub(crate) mod targets;
+pub(crate) mod transform;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use ferrokit_engine::Error;
+use ferrokit_redis::{Db, Refusal, Result};
+use ferrokit_server_core::configuration::settings::Settings;
+use ferrokit_server_core::configuration::settings::checks::Check;
+use ferrokit_server_core::configuration::settings::value::Problem;
+use ferrokit_server_core::system::lock;
+use ferrokit_sinks::Declaration;
+
+use self::catalog::Catalog;
+use self::status::Status;
+
+/// What the commands and the threads of pipelines share. No lock is held with another.
+#[derive(Default)]
+pub(crate) struct Pipelines {
+    /// The destinations outside the server that pipelines may use.
+    sinks: Vec<Declaration>,
+    /// The definitions, with the version of the records that they were read from.
+    cached: Mutex<Option<(u64, Arc<Catalog>)>>,
+    statuses: Mutex<BTreeMap<String, Arc<Status>>>,
+}
+
+impl Pipelines {
+    /// # Errors
+    /// `InvalidArgument` if a sink names a file that is missing or wrong.
+    pub(crate) fn new(settings: &Settings) -> ferrokit_engine::Result<Self> {
+        let sinks = parse_sinks(&settings.pipeline_sinks.get().0)
+            .map_err(|why| Error::invalid("pipeline-sinks", why))?;
+        for sink in &sinks {
+            let faulty = |why| Error::invalid("pipeline-sinks", format!("{}: {why}", sink.name()));
+            sink.open().map_err(faulty)?;
+        }
+        Ok(Self { sinks, ..Self::default() })
+    }
+
+    pub(crate) fn sink(&self, name: &str) -> Option<&Declaration> {
+        self.sinks.iter().find(|sink| sink.name() == name)
+    }
+
+    /// The definitions, as a view of the store sees them.
+    pub(crate) async fn catalog(&self, db: &mut Db<'_>) -> Result<Arc<Catalog>> {
+        let version = db.records_version();
+        let cached = lock(&self.cached).clone().filter(|(known, _)| Some(*known) == version);
+        if let Some((_, catalog)) = cached {
+            return Ok(catalog);
+        }
+        let catalog = Arc::new(Catalog::of(&db.records().await?)?);
+        *lock(&self.cached) = version.map(|version| (version, Arc::clone(&catalog)));
+        Ok(catalog)
+    }
+
+    pub(crate) fn status(&self, name: &str) -> Arc<Status> {
+        Arc::clone(lock(&self.statuses).entry(name.to_owned()).or_default())
+    }
+
+    /// By name.
+    pub(crate) fn statuses(&self) -> BTreeMap<String, Arc<Status>> {
+        lock(&self.statuses).clone()
+    }
+
+    pub(crate) fn retain_statuses(&self, is_kept: impl Fn(&str) -> bool) {
+        lock(&self.statuses).retain(|name, _| is_kept(name));
+    }
+}
+
+/// A refusal with the code `ERR`.
+pub(crate) fn mistake(text: impl std::fmt::Display) -> Refusal {
+    Refusal::Text(format!("ERR {text}").into())
+}
+
+inventory::submit!(Check {
+    parameter: "pipeline-sinks",
+    check: |words| parse_sinks(words).map(drop)
+});
+
+fn parse_sinks(words: &[impl AsRef<str>]) -> std::result::Result<Vec<Declaration>, Problem> {
+    let mut sinks: Vec<Declaration> = Vec::new();
+    for (number, word) in (1..).zip(words) {
+        let sink: Declaration =
+            word.as_ref().parse().map_err(|error| format!("sink {number}: {error}"))?;
+        if sinks.iter().any(|earlier| earlier.name() == sink.name()) {
+            return Err(format!("the sink {} is declared twice", sink.name()).into());
+        }
+        sinks.push(sink);
+    }
+    Ok(sinks)
+}

@@ -1,0 +1,96 @@
+//! Refuses what needs a feature of the full server, and names that server.
+
+use std::sync::Arc;
+
+use ferrokit_engine::{Error, KeyspaceId, Result};
+use ferrokit_module::Refusal;
+use ferrokit_protocol::{Command, shown};
+use ferrokit_redis::{ClientId, Store, Tally};
+use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::commands::seams::{Assembly, Feature, UNROUTED};
+use ferrokit_server_core::configuration::settings::value::Problem;
+use ferrokit_server_core::configuration::settings::{ROWS, Row, Settings};
+use ferrokit_server_core::tenants::Catalog;
+
+const ADVICE: &str = "needs the full server, ferrokit-server";
+
+const TOOLS: &str = "cli cluster-backup cluster-restore compare demo demo-cluster export graph-load import restore top";
+
+/// How their names begin. As in the full server, the other parameters of a cluster need this one.
+const PARAMETERS: &str = "bf- cf- cluster-enabled federation- graph- key-policies pipeline- region \
+    search- studio- tenant- ts- vset-";
+
+/// Their names, up to a dot.
+const COMMANDS: &str = "bf. cdc. cf. cluster clusterscan cms. ft. graph. json. pipeline. region \
+    tdigest. tenant topk. ts. vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember \
+    vrange vrem vsetattr vsim";
+
+pub(crate) fn check_tool(first_argument: &[u8]) -> Result<()> {
+    match TOOLS.split(' ').find(|tool| tool.as_bytes() == first_argument) {
+        Some(tool) => Err(Error::unsupported(tool, format!("this tool {ADVICE}"))),
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn lacks_parameter(name: &str) -> bool {
+    PARAMETERS.split(' ').any(|start| name.starts_with(start))
+}
+
+pub(crate) fn install(assembly: &mut Assembly) -> Result<()> {
+    let absent = Absent { defaults: Settings::default() };
+    for row in ROWS {
+        let checked = absent.check_change(row, &assembly.settings.show(row));
+        checked.map_err(|why| Error::unsupported(row.name, why))?;
+    }
+    assembly.features.push(Arc::new(absent));
+    Ok(())
+}
+
+struct Absent {
+    defaults: Settings,
+}
+
+impl Feature for Absent {
+    fn load(self: Arc<Self>, server: &Arc<Services>) -> Result<()> {
+        let Some(what) = server.host.wait(foreign_state(server.store())) else { return Ok(()) };
+        Err(Error::unsupported("server.start", format!("a store with {what} {ADVICE}")))
+    }
+
+    fn check_change(&self, row: &Row, value: &[u8]) -> Result<(), Problem> {
+        if lacks_parameter(row.name) && !value.eq_ignore_ascii_case(&self.defaults.show(row)) {
+            return Err(format!("this parameter {ADVICE}").into());
+        }
+        Ok(())
+    }
+
+    fn explain_unknown(&self, request: Command<'_>) -> Option<Refusal> {
+        let start = request.at(0).split_inclusive(|byte| *byte == b'.').next()?;
+        let known = COMMANDS.split(' ').find(|it| start.eq_ignore_ascii_case(it.as_bytes()))?;
+        // Clients that probe for a feature look for the words of Redis.
+        let text = match known {
+            "cluster" => format!("{}; cluster mode {ADVICE}", UNROUTED.into_text()),
+            _ => format!("ERR unknown command '{}': it {ADVICE}", shown(request.at(0))),
+        };
+        Some(Refusal::Text(text.into()))
+    }
+}
+
+/// What a store has that only the full server keeps up. A record that cannot be read does not count,
+/// because a server must start on a damaged store too.
+async fn foreign_state(store: &Store) -> Option<&'static str> {
+    let mut tally = Tally::default();
+    let mut db = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally);
+    let catalog = Catalog::default();
+    let has_tenants = catalog.load(store).await.is_ok()
+        && (catalog.count() > 0 || !catalog.removals().is_empty());
+    let is_of_region = store.has_region_record().await.unwrap_or(false)
+        || store.restored_region().await.is_ok_and(|record| record.is_some());
+    let kinds = [
+        (has_tenants, "tenants"),
+        (is_of_region, "the keys of a region"),
+        (store.shard_record().await.is_ok_and(|record| record.is_some()), "the slots of a cluster"),
+        (store.feeds().await.is_ok_and(|feeds| !feeds.is_empty()), "feeds"),
+        (db.records().await.is_ok_and(|records| !records.is_empty()), "indexes or pipelines"),
+    ];
+    kinds.into_iter().find_map(|(is_there, what)| is_there.then_some(what))
+}

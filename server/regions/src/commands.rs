@@ -1,0 +1,267 @@
+//! REGION: links this region with others, and waits for them.
+//!
+//! In a cluster, a change runs on all shards. It can be repeated after it has reached only some.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use ferrokit_module::Arity::Exactly;
+use ferrokit_module::{Categories, Flags, Outcome};
+use ferrokit_protocol::Reply;
+use ferrokit_redis::{Refusal, Result};
+use ferrokit_regions::PeerStatus;
+use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::commands::all_shards::on_all_shards;
+use ferrokit_server_core::commands::blocked::{Blocked, DeferredReply};
+use ferrokit_server_core::commands::builtin::{help, waiting};
+use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::declaring::{Commands, Group};
+use ferrokit_server_core::commands::entry::Treatment;
+use ferrokit_server_core::commands::seams::Acknowledgers;
+use ferrokit_server_core::configuration::settings::primary::Primary;
+
+use crate::links::{self, RegionServices};
+use crate::state::{NO_PRIMARY, OpenRegion, RegionQuorum, Regions, addresses, options};
+
+const SINCE: &str = "0.2.0";
+/// REPLICAOF NO ONE answers before the region is open. The next command waits so long for that.
+const OPENING_TIME: Duration = Duration::from_secs(2);
+const OPENING_POLL_TIME: Duration = Duration::from_millis(5);
+const NO_REGION: Refusal =
+    Refusal::text("ERR this server belongs to no region: start it with --region NAME");
+
+pub(crate) fn declare(commands: &mut Commands, regions: &Arc<Regions>) {
+    let mut group = commands.group("server", Categories::empty());
+    group.container("region").summary("Manages the regions that all take writes.").since(SINCE);
+    declare_changes(&mut group, regions);
+    group
+        .immediate("region|help", Exactly(2), help::show)
+        .flags(Flags::LOADING | Flags::STALE)
+        .summary("Lists the subcommands and what each is for.")
+        .complexity("O(1)")
+        .since(SINCE);
+    group
+        .command_with("region|link", Exactly(2), regions, link)
+        .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_MULTI | Flags::STALE)
+        .summary("Makes this connection the link of another region. Only servers send it.")
+        .complexity("O(1)")
+        .since(SINCE);
+    group
+        .command_with("region|list", Exactly(2), regions, list)
+        .flags(Flags::NOSCRIPT | Flags::STALE)
+        .categories(Categories::ADMIN | Categories::DANGEROUS)
+        .tips(&["nondeterministic_output"])
+        .summary("Describes the links of this server to each other region.")
+        .complexity("O(N) for N regions")
+        .since(SINCE);
+    group
+        .command_with("region|wait", Exactly(4), regions, wait)
+        .categories(Categories::CONNECTION)
+        .tips(&["request_policy:all_shards", "response_policy:agg_min"])
+        .summary("Waits until other regions have the writes of this connection, or a time is over.")
+        .arguments("numregions:integer timeout:integer")
+        .complexity("O(N) for N regions")
+        .since(SINCE);
+}
+
+fn declare_changes(group: &mut Group<'_>, regions: &Arc<Regions>) {
+    let flags = Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_MULTI | Flags::WRITE | Flags::ALL_SHARDS;
+    group
+        .treated(Treatment::CONNECTS)
+        .command_with("region|add", Exactly(4), regions, add)
+        .flags(flags)
+        .summary("Links this region with the one at an address, or gives that a new address.")
+        .arguments("host:string port:integer")
+        .complexity("O(1). In the background, O(N) for N shared keys.")
+        .since(SINCE);
+    group
+        .command_with("region|pause", Exactly(3), regions, pause)
+        .flags(flags)
+        .summary("Stops the exchange of writes with a region.")
+        .arguments("name:string")
+        .complexity("O(1)")
+        .since(SINCE);
+    group
+        .command_with("region|remove", Exactly(3), regions, remove)
+        .flags(flags)
+        .summary("Unlinks a region from all others. It keeps its keys.")
+        .arguments("name:string")
+        .complexity("O(1)")
+        .since(SINCE);
+    group
+        .command_with("region|resume", Exactly(3), regions, resume)
+        .flags(flags)
+        .summary("Continues the exchange of writes with a paused region.")
+        .arguments("name:string")
+        .complexity("O(1)")
+        .since(SINCE);
+}
+
+enum Change {
+    Add(String),
+    Remove,
+    Pause,
+    Resume,
+}
+
+async fn add(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
+    let address = Primary::parse(cx.args.at(2), cx.args.at(3)).ok().filter(|it| it.port != 0);
+    let address = address.ok_or(Refusal::text("ERR invalid host or port"))?;
+    change(cx, regions, Change::Add(addresses::text_of(&address))).await
+}
+
+async fn remove(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
+    change(cx, regions, Change::Remove).await
+}
+
+async fn pause(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
+    change(cx, regions, Change::Pause).await
+}
+
+async fn resume(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
+    change(cx, regions, Change::Resume).await
+}
+
+async fn change(cx: &mut Context<'_>, regions: &Arc<Regions>, change: Change) -> Outcome {
+    let answer = async |cx: &mut Context<'_>| {
+        let open = open_region(cx.services, regions, waiting::may_wait(cx)).await?;
+        let name = String::from_utf8_lossy(cx.args.at(2));
+        // The other region may be slow to answer, and a succession would wait for the pass.
+        cx.session.routing.end();
+        let work = async {
+            match &change {
+                Change::Add(address) => open.region.add(address).await,
+                Change::Remove => open.region.remove(&name).await,
+                Change::Pause => open.region.pause(&name, true),
+                Change::Resume => open.region.pause(&name, false),
+            }
+        };
+        let outcome = tokio::select! {
+            outcome = work => outcome,
+            () = regions.replication.role.stopped() => Err(NO_PRIMARY),
+        };
+        cx.session.begin_routing(cx.services);
+        outcome.map(|()| Vec::new())
+    };
+    let gather = |_, reply: &mut Reply| {
+        reply.ok();
+        Ok(())
+    };
+    Box::pin(on_all_shards(cx, &[], answer, gather)).await
+}
+
+async fn link(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
+    find_region(cx.services, regions, true).await?;
+    let services = RegionServices::new(cx.services, regions);
+    cx.session.hand_over(Box::new(move |arrival| {
+        Box::pin(async move { links::accept(&services, arrival).await })
+    }));
+    cx.reply.ok();
+    Ok(())
+}
+
+async fn list(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
+    let peers =
+        open_region(cx.services, regions, waiting::may_wait(cx)).await?.region.status().peers;
+    cx.reply.array(peers.len());
+    peers.iter().for_each(|peer| describe(peer, cx.reply));
+    Ok(())
+}
+
+fn describe(peer: &PeerStatus, reply: &mut Reply) {
+    let texts = [("name", &*peer.name), ("address", &peer.address), ("state", peer.state.name())];
+    let numbers = [
+        ("lag-ms", peer.lag_ms.cast_signed()),
+        ("pending-commits", peer.pending_commits.cast_signed()),
+        ("clock-skew-ms", peer.clock_skew_ms),
+    ];
+    reply.map(texts.len() + numbers.len() + 1);
+    for (field, text) in texts {
+        reply.bulk(field.as_bytes());
+        reply.bulk(text.as_bytes());
+    }
+    for (field, number) in numbers {
+        reply.bulk(field.as_bytes());
+        reply.integer(number);
+    }
+    reply.bulk(b"error");
+    reply.bulk(peer.error.as_bytes());
+}
+
+/// Waits for all writes so far, which include those of the client.
+async fn wait(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
+    let wanted = usize::try_from(cx.args.integer(2)?)
+        .map_err(|_| Refusal::text("ERR numregions is negative"))?;
+    let timeout = waiting::millis(cx, 3)?;
+    if cx.with_router(|router, cx| router.forward_wait(cx, Acknowledgers::Peers))? {
+        return Ok(());
+    }
+    let open = open_region(cx.services, regions, waiting::may_wait(cx)).await?;
+    if regions.gate.as_ref().is_some_and(|gate| !gate.view().leads_slots()) {
+        return Err(Refusal::text("ERR this shard has no slots, and so no links to other regions"));
+    }
+    if !cx.session.routing.begin_wait() {
+        cx.reply.integer(0);
+        return Ok(());
+    }
+    let quorum =
+        RegionQuorum { regions: wanted, position: open.region.position(), run: Some(open.run) };
+    let count = open.region.confirmed(quorum.position);
+    if count >= wanted || !waiting::may_wait(cx) {
+        cx.reply.count(count);
+        return Ok(());
+    }
+    let wait = Wait { regions: Arc::clone(regions), quorum };
+    cx.session.blocked = Some(Box::new(Blocked::until(wait, timeout)));
+    Ok(())
+}
+
+async fn open_region(
+    services: &Services,
+    regions: &Regions,
+    may_wait: bool,
+) -> Result<Arc<OpenRegion>> {
+    find_region(services, regions, may_wait).await?.ok_or(NO_PRIMARY)
+}
+
+/// `None` on a replica. It refuses a server of no region, and one that cannot open its region.
+async fn find_region(
+    services: &Services,
+    regions: &Regions,
+    may_wait: bool,
+) -> Result<Option<Arc<OpenRegion>>> {
+    let deadline = services.monotonic() + OPENING_TIME;
+    loop {
+        if let Some(open) = regions.open.load_full() {
+            return Ok(Some(open));
+        }
+        regions.check_failure()?;
+        options::name_of(&services.settings, services.store()).await.ok_or(NO_REGION)?;
+        if !may_wait || services.role.is_replica() || services.monotonic() >= deadline {
+            return Ok(None);
+        }
+        tokio::time::sleep(OPENING_POLL_TIME).await;
+    }
+}
+
+struct Wait {
+    regions: Arc<Regions>,
+    quorum: RegionQuorum,
+}
+
+#[async_trait(?Send)]
+impl DeferredReply for Wait {
+    async fn acknowledged(&self) {
+        self.regions.reached(self.quorum).await;
+    }
+
+    fn unreachable(&self) -> Arc<dyn DeferredReply> {
+        let quorum = RegionQuorum { run: None, ..self.quorum };
+        Arc::new(Self { regions: Arc::clone(&self.regions), quorum })
+    }
+
+    fn write(&self, reply: &mut Reply) {
+        reply.count(self.regions.count_having(self.quorum));
+    }
+}

@@ -1,0 +1,105 @@
+//! How regions plug into the core and into replication.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use ferrokit_engine::Result;
+use ferrokit_server_core::clients::address::Address;
+use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::commands::builtin::info::{Shown, Text};
+use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::seams::{Assembly, Feature};
+use ferrokit_server_core::commands::tenancy::Scope;
+use ferrokit_server_core::configuration::settings::Settings;
+use ferrokit_server_core::configuration::settings::change::Subsystem;
+use ferrokit_server_core::configuration::settings::value::Problem;
+use ferrokit_server_replication::state::Replication;
+use ferrokit_server_replication::state::hooks::RegionHooks;
+use ferrokit_server_replication::state::role::Renewal;
+use ferrokit_slots::Gate;
+
+use crate::links::{self, RegionServices};
+use crate::state::{Regions, options};
+use crate::{commands, info, metrics};
+
+/// Adds regions to a server. In cluster mode it has a gate.
+pub fn install(
+    assembly: &mut Assembly,
+    replication: &Arc<Replication>,
+    gate: Option<Arc<Gate>>,
+) -> Result<Arc<Regions>> {
+    options::check_parameters(&assembly.settings)?;
+    let regions = Arc::new(Regions::new(Arc::clone(replication), gate));
+    commands::declare(assembly.commands(Some(Scope::Server)), &regions);
+    replication.hooks.region.get_or_init(|| Arc::downgrade(&regions) as _);
+    assembly.features.push(Arc::clone(&regions) as _);
+    Ok(regions)
+}
+
+#[async_trait(?Send)]
+impl Feature for Regions {
+    fn load(self: Arc<Self>, server: &Arc<Services>) -> Result<()> {
+        links::prepare(&RegionServices::new(server, &self), server.store())
+    }
+
+    fn prepare(self: Arc<Self>, services: &Arc<Services>) -> Result<()> {
+        match services.tenant() {
+            Some(_) => Ok(()),
+            None => links::start(&RegionServices::new(services, &self)),
+        }
+    }
+
+    fn close(self: Arc<Self>, server: &Arc<Services>) {
+        links::end(&RegionServices::new(server, &self));
+    }
+
+    fn reconfigure(&self, services: &Services, subsystem: Subsystem) -> Result<(), Problem> {
+        if subsystem == Subsystem::Region {
+            self.tune(&services.server().settings);
+        }
+        Ok(())
+    }
+
+    fn section(&self) -> Option<(&'static str, Shown)> {
+        Some(("regions", Shown::ByDefault))
+    }
+
+    async fn info(&self, cx: &Context<'_>, section: &str, out: &mut Text) {
+        if section == "regions" {
+            info::regions(cx.services, self, out).await;
+        }
+    }
+
+    async fn metrics(&self, server: &Arc<Services>, out: &mut String) {
+        if !server.persistence.is_loading() {
+            metrics::write(out, server, self);
+        }
+    }
+
+    fn trouble(&self) -> Option<String> {
+        self.failure().map(|why| format!("the region is not open: {why}"))
+    }
+}
+
+impl RegionHooks for Regions {
+    fn keep_open(self: Arc<Self>, server: &Arc<Services>, renewal: Option<Renewal>) -> bool {
+        links::keep_open(&RegionServices::new(server, &self), renewal)
+    }
+
+    fn close(&self) {
+        links::close(self);
+    }
+
+    fn is_leading(&self) -> bool {
+        self.open.load().is_some() || self.failure().is_some()
+    }
+
+    fn name(&self, server: &Services) -> Option<String> {
+        server.host.wait(options::name_of(&server.settings, server.store()))
+    }
+
+    fn address(&self, settings: &Settings, own_end: &Address) -> String {
+        self.note_own_end(own_end);
+        self.own_address(settings)
+    }
+}

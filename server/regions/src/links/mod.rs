@@ -1,0 +1,223 @@
+//! Opens the region of a primary, runs it on a thread of its own, and closes it.
+//!
+//! The writes of clients are held from before the store becomes a primary until its region is open.
+//! If that fails, a store with a region's record refuses the writes of shared keys by itself.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `site` | the server, as the region sees it |
+//! | `dialing`, `accepting` | the two ends of a link, up to REGION LINK |
+
+mod accepting;
+mod dialing;
+mod site;
+
+pub(crate) use accepting::accept;
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use ferrokit_engine::{Error, ErrorKind, KeyspaceId, Result};
+use ferrokit_redis::{ClientId, Refusal, Store, Tally};
+use ferrokit_regions::{Options, Region, check_shareable};
+use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::commands::session::Arrival;
+use ferrokit_server_core::system::lock;
+use ferrokit_server_replication::state::role::Renewal;
+use tokio::sync::{Notify, mpsc};
+use tokio::task::{LocalSet, spawn_local};
+
+use self::site::OwnSite;
+use crate::state::options::{self, OPERATION};
+use crate::state::{OpenRegion, Regions};
+
+/// Connections on their way to the thread of the region. Further ones are closed.
+const ARRIVALS_MAX: usize = 1024;
+
+fn error_of(refusal: Refusal) -> Error {
+    refusal.into_error(OPERATION)
+}
+
+/// Refuses a store that cannot be the configured region. It runs while the server is loading.
+pub(crate) fn prepare(services: &RegionServices, store: &Store) -> Result<()> {
+    let host = &services.host;
+    let settings = &services.settings;
+    if ferrokit_engines::is_read_only(&**store.own_engine()) {
+        let why = "an engine that is opened read-only cannot be a region";
+        return settings.region.is_empty().then_some(()).ok_or(Error::invalid(OPERATION, why));
+    }
+    let options = host.wait(options::resolve(settings, store))?;
+    // A member of a cluster opens its region too late to refuse the start.
+    if let Some(options) = options.as_ref().filter(|_| services.router.is_some())
+        && !host.wait(store.has_region_record()).map_err(error_of)?
+    {
+        host.wait(check_shareable(store, &options.scope)).map_err(error_of)?;
+    }
+    Ok(())
+}
+
+/// Opens the region of a server that starts as a primary, before its loading ends.
+pub(crate) fn start(services: &Arc<RegionServices>) -> Result<()> {
+    match open(services) {
+        // A server must start on a full device too. `keep_open` tries again.
+        Err(error) if error.kind() == ErrorKind::OutOfSpace => Ok(()),
+        opened => opened,
+    }
+}
+
+/// Carries a renewal out, and opens the region. Returns false after a failure, which INFO then shows.
+pub(crate) fn keep_open(services: &Arc<RegionServices>, renewal: Option<Renewal>) -> bool {
+    let renewed = renewal.map_or(Ok(()), |renewal| renew(services, renewal));
+    let failure = renewed.and_then(|()| open(services)).err().map(|error| error.to_string());
+    if services.regions.set_failure(failure.clone())
+        && let Some(error) = &failure
+    {
+        tracing::error!(error, "the region is not open");
+    }
+    failure.is_none()
+}
+
+/// Closes the region of a primary whose clients are gone, or wait.
+pub(crate) fn end(services: &RegionServices) {
+    close(&services.regions);
+    let store = services.store();
+    // The replicator and the store keep each other alive.
+    if store.has_shared_keys()
+        && let Err(refusal) = services.host.wait(store.set_replicator(None))
+    {
+        tracing::debug!(%refusal, "the store has failed while its region was closed");
+    }
+}
+
+/// Opens the region of a primary, unless it is open.
+fn open(services: &Arc<RegionServices>) -> Result<()> {
+    let host = &services.host;
+    let settings = &services.settings;
+    let regions = &services.regions;
+    let replication = &services.regions.replication;
+    let store = services.store();
+    let mut thread = lock(&regions.thread);
+    let takes_writes =
+        !store.is_replica() && !ferrokit_engines::is_read_only(&**store.own_engine());
+    if thread.is_some() || !takes_writes || replication.role.is_stopping() {
+        return Ok(());
+    }
+    let Some(options) = host.wait(options::resolve(settings, store))? else {
+        return host.wait(make_plain(services)).map_err(error_of);
+    };
+    let name = options.name.clone();
+    let failed = |error| Error::io(OPERATION, error);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(failed)?;
+    let Some(region) = runtime.block_on(open_unless_stopped(services, options))? else {
+        return Ok(());
+    };
+    let (arrivals, arrived) = mpsc::channel(ARRIVALS_MAX);
+    let run = replication.role.order().number;
+    let open = Arc::new(OpenRegion { region, name, run, arrivals, stop: Notify::new() });
+    let work = serve(Arc::clone(services), Arc::clone(&open), arrived);
+    let body = Box::new(move || {
+        LocalSet::new().block_on(&runtime, Box::pin(work));
+        // Resolving a name cannot be interrupted.
+        runtime.shutdown_background();
+    });
+    *thread = Some(host.env.spawner.spawn("ferrokit-region", body).map_err(failed)?);
+    tracing::info!(region = open.name, "the region is open");
+    regions.open.store(Some(open));
+    // CONFIG SET may have come meanwhile.
+    regions.tune(settings);
+    Ok(())
+}
+
+/// The first opening examines every key, which must not delay a shutdown.
+async fn open_unless_stopped(
+    services: &Arc<RegionServices>,
+    options: Options,
+) -> Result<Option<Region>> {
+    // That of a failed attempt must not write to the log while this one reads it.
+    services.store().set_replicator(None).await.map_err(error_of)?;
+    let site = Arc::new(OwnSite(Arc::clone(services)));
+    let opening = Box::pin(Region::open(services.persistence.shared_store(), options, site));
+    tokio::select! {
+        region = opening => region.map(Some).map_err(error_of),
+        () = services.regions.replication.role.stopped() => Ok(None),
+    }
+}
+
+async fn make_plain(services: &RegionServices) -> ferrokit_redis::Result<()> {
+    let store = services.store();
+    if options::wants_plain_store(&services.settings) && store.has_region_record().await? {
+        store.forget_region().await?;
+        tracing::warn!("the store is no region any more, and keeps its keys");
+    }
+    options::drop_restored_record(store).await
+}
+
+fn renew(services: &RegionServices, renewal: Renewal) -> Result<()> {
+    end(services);
+    let store = services.store();
+    let work = async {
+        if renewal == Renewal::Reset || store.restored_region().await?.is_none() {
+            store.forget_region().await?;
+        }
+        if renewal == Renewal::Reset {
+            let mut tally = Tally::default();
+            store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally).flush_all().await?;
+            store.committed(tally.ticket).await?;
+        }
+        Ok(())
+    };
+    services.host.wait(Box::pin(work)).map_err(error_of)
+}
+
+async fn serve(
+    services: Arc<RegionServices>,
+    open: Arc<OpenRegion>,
+    mut arrived: mpsc::Receiver<Arrival>,
+) {
+    let accepting = async {
+        while let Some(arrival) = arrived.recv().await {
+            spawn_local(accepting::serve(Arc::clone(&services), Arc::clone(&open), arrival));
+        }
+    };
+    let closing = async {
+        tokio::select! {
+            () = accepting => {}
+            () = open.stop.notified() => {}
+        }
+        open.region.close().await;
+    };
+    tokio::join!(open.region.run(), closing);
+}
+
+/// Ends the links, and waits for their last write. The writes of clients are still captured.
+pub(crate) fn close(regions: &Regions) {
+    let mut thread = lock(&regions.thread);
+    regions.set_failure(None);
+    let Some(open) = regions.open.swap(None) else { return };
+    open.stop.notify_one();
+    if thread.take().is_some_and(|thread| thread.join().is_err()) {
+        tracing::error!("the thread of the region panicked");
+    }
+    tracing::info!(region = open.name, "the region is closed");
+}
+
+/// The services of the default tenant, with the state of its region.
+pub(crate) struct RegionServices {
+    pub core: Arc<Services>,
+    pub regions: Arc<Regions>,
+}
+
+impl Deref for RegionServices {
+    type Target = Arc<Services>;
+
+    fn deref(&self) -> &Arc<Services> {
+        &self.core
+    }
+}
+
+impl RegionServices {
+    pub(crate) fn new(server: &Arc<Services>, regions: &Arc<Regions>) -> Arc<Self> {
+        Arc::new(Self { core: Arc::clone(server), regions: Arc::clone(regions) })
+    }
+}

@@ -1,0 +1,138 @@
+//! [`Regions`]: this server as a part of a region. `ferrokit-regions` has the mechanism.
+//!
+//! This room has the state that commands use. The room `links` opens, runs and closes the region.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`options`] | what the parameters and the store's record ask for |
+//! | [`addresses`] | where other regions dial the servers of this one |
+//! | [`figures`] | the numbers of INFO and of the metrics |
+//!
+//! Lock order: `thread`, then any other lock.
+
+pub(crate) mod addresses;
+pub(crate) mod figures;
+pub mod options;
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use ferrokit_redis::{Refusal, Result};
+use ferrokit_regions::Region;
+use ferrokit_server_core::commands::session::Arrival;
+use ferrokit_server_core::configuration::settings::Settings;
+use ferrokit_server_core::system::lock;
+use ferrokit_server_replication::state::Replication;
+use ferrokit_server_replication::state::role::{Order, Renewal};
+use ferrokit_slots::Gate;
+use tokio::sync::{Notify, mpsc};
+
+pub(crate) const NO_PRIMARY: Refusal =
+    Refusal::text("ERR this server is not a primary now, and only primaries link regions");
+const RENEWAL_POLL_TIME: Duration = Duration::from_millis(2);
+
+/// The state of this server's region.
+pub struct Regions {
+    pub(crate) replication: Arc<Replication>,
+    /// Present in cluster mode.
+    pub(crate) gate: Option<Arc<Gate>>,
+    /// Present while the server is a primary of a region.
+    pub open: ArcSwapOption<OpenRegion>,
+    /// The thread of the open region. Held while a region is opened or closed.
+    pub(crate) thread: Mutex<Option<JoinHandle<()>>>,
+    /// Why a primary has not opened its region.
+    failure: Mutex<Option<String>>,
+    /// This server's end of a connection to another server.
+    own_ip: Mutex<Option<IpAddr>>,
+}
+
+/// One run of this server as a primary.
+pub struct OpenRegion {
+    pub region: Region,
+    pub name: String,
+    /// The number of the order to lead. A position means nothing in another run.
+    pub(crate) run: u64,
+    pub(crate) arrivals: mpsc::Sender<Arrival>,
+    pub(crate) stop: Notify,
+}
+
+/// What REGION WAIT waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct RegionQuorum {
+    pub regions: usize,
+    pub position: u64,
+    /// `None` if the writes may be lost.
+    pub(crate) run: Option<u64>,
+}
+
+impl Regions {
+    pub fn new(replication: Arc<Replication>, gate: Option<Arc<Gate>>) -> Self {
+        Self {
+            replication,
+            gate,
+            open: Default::default(),
+            thread: Mutex::default(),
+            failure: Mutex::default(),
+            own_ip: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn failure(&self) -> Option<String> {
+        lock(&self.failure).clone()
+    }
+
+    /// Refuses with the reason why the region is not open, if there is one.
+    pub fn check_failure(&self) -> Result<()> {
+        let Some(why) = self.failure() else { return Ok(()) };
+        Err(Refusal::Text(format!("ERR the region is not open: {why}").into()))
+    }
+
+    /// Has the thread of replication open the region anew. The caller must hold no key.
+    pub async fn renew(&self, renewal: Renewal) -> Result<()> {
+        let role = &self.replication.role;
+        let current = role.order();
+        if role.is_replica() || !role.is_fulfilled(&current) {
+            return Err(NO_PRIMARY);
+        }
+        role.replace(&current, Order { renewal: Some(renewal), ..Order::default() });
+        let order = role.order();
+        while order.renewal == Some(renewal) && !role.is_outdated(&order) {
+            if role.is_fulfilled(&order) {
+                return self.check_failure();
+            }
+            tokio::time::sleep(RENEWAL_POLL_TIME).await;
+        }
+        Err(NO_PRIMARY)
+    }
+
+    /// Returns whether that is news.
+    pub(crate) fn set_failure(&self, failure: Option<String>) -> bool {
+        std::mem::replace(&mut *lock(&self.failure), failure.clone()) != failure
+    }
+
+    /// Makes the region use the current parameters.
+    pub(crate) fn tune(&self, settings: &Settings) {
+        if let Some(open) = self.open.load_full() {
+            open.region.tune(options::tuning(settings));
+        }
+    }
+
+    /// The other regions that have what a quorum asks for.
+    pub(crate) fn count_having(&self, quorum: RegionQuorum) -> usize {
+        self.run_of(quorum).map_or(0, |open| open.region.confirmed(quorum.position))
+    }
+
+    /// Completes when enough regions have it, or when this server is no primary any more.
+    pub(crate) async fn reached(&self, quorum: RegionQuorum) {
+        if let Some(open) = self.run_of(quorum) {
+            open.region.wait(quorum.position, quorum.regions).await;
+        }
+    }
+
+    fn run_of(&self, quorum: RegionQuorum) -> Option<Arc<OpenRegion>> {
+        self.open.load_full().filter(|open| Some(open.run) == quorum.run)
+    }
+}

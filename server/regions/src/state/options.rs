@@ -1,0 +1,86 @@
+//! What the parameters and the store's record ask for.
+
+use std::time::Duration;
+
+use ferrokit_engine::{Error, Result};
+use ferrokit_redis::Store;
+use ferrokit_regions::{Options, Scope, Tuning};
+use ferrokit_server_core::configuration::settings::Settings;
+
+pub(crate) const OPERATION: &str = "--region";
+/// The value of `region` that makes a store a plain one again.
+const PLAIN: &str = "no";
+
+/// The name that the parameters give.
+pub(crate) fn configured_name(settings: &Settings) -> Option<String> {
+    Some(settings.region.to_text()).filter(|name| !name.is_empty() && name != PLAIN)
+}
+
+/// Whether a primary is to delete its store's record.
+pub(crate) fn wants_plain_store(settings: &Settings) -> bool {
+    settings.region.to_text() == PLAIN
+}
+
+/// The region of a server in any role.
+pub(crate) async fn name_of(settings: &Settings, store: &Store) -> Option<String> {
+    let stored = ferrokit_regions::stored(store).await.ok().flatten();
+    stored.map(|(name, _)| name).or_else(|| configured_name(settings))
+}
+
+/// Refuses parameters that would have no effect.
+pub(crate) fn check_parameters(settings: &Settings) -> Result<()> {
+    let databases = settings.region_databases.get();
+    let has_scope = !databases.0.is_empty() || !settings.region_prefixes.get().0.is_empty();
+    if has_scope && settings.region.is_empty() {
+        let why = "region-databases and region-prefixes need the name of the region";
+        return Err(Error::invalid(OPERATION, why));
+    }
+    let count = if settings.cluster_enabled.get() { 1 } else { settings.databases.get() };
+    if let Some(absent) = databases.0.iter().find(|it| i64::from(it.0) >= count) {
+        let why = format!("this server has no database {}", absent.0);
+        return Err(Error::invalid("--region-databases", why));
+    }
+    Ok(())
+}
+
+/// The region that a primary of this store opens. Without the parameter, the record decides.
+pub(crate) async fn resolve(settings: &Settings, store: &Store) -> Result<Option<Options>> {
+    // A plain server must start on a damaged store too.
+    let is_plain = settings.region.is_empty() && !store.has_region_record().await.unwrap_or(false);
+    if is_plain || wants_plain_store(settings) {
+        return Ok(None);
+    }
+    let stored = ferrokit_regions::stored(store).await.map_err(|it| it.into_error(OPERATION))?;
+    let tuning = tuning(settings);
+    let Some(name) = configured_name(settings) else {
+        return Ok(stored.map(|(name, scope)| Options { name, scope, tuning }));
+    };
+    if let Some((other, _)) = stored.filter(|(other, _)| *other != name) {
+        let why = format!(
+            "the store belongs to the region '{other}', not to '{name}': start with that name, or \
+             once with --region no to make it a plain store"
+        );
+        return Err(Error::invalid(OPERATION, why));
+    }
+    let scope = Scope::new(&settings.region_databases.get().0, &settings.region_prefixes.get().0);
+    Ok(Some(Options { name, scope, tuning }))
+}
+
+/// Deletes the record that has come with a file to a plain server. With it, a later region would take
+/// the keys for an old copy, and drop the writes since.
+pub async fn drop_restored_record(store: &Store) -> ferrokit_redis::Result<()> {
+    if let Ok(Some(_)) = store.restored_region().await {
+        store.set_restored_region(None).await?;
+        tracing::warn!("the keys come from a region, and are plain data without --region");
+    }
+    Ok(())
+}
+
+pub(super) fn tuning(settings: &Settings) -> Tuning {
+    Tuning {
+        compresses: settings.region_compression.get(),
+        log_bytes_max: settings.region_log_size.get(),
+        settle_time: Duration::from_millis(settings.region_settle_time.get_unsigned()),
+        max_clock_skew: Duration::from_millis(settings.region_max_clock_skew.get_unsigned()),
+    }
+}

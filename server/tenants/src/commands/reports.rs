@@ -1,0 +1,97 @@
+//! TENANT LIST, INFO and ERASURES. Their figures are those of this server.
+
+use ferrokit_module::Arity::Exactly;
+use ferrokit_module::Outcome;
+use ferrokit_protocol::Reply;
+use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::declaring::Group;
+use ferrokit_server_core::tenants::definition::Quota;
+use ferrokit_server_core::tenants::erasures::Finished;
+use ferrokit_server_core::tenants::usage::COUNTERS;
+
+use super::READS;
+
+pub(super) fn declare(group: &mut Group<'_>) {
+    group
+        .command("tenant|erasures", Exactly(2), erasures)
+        .flags(READS)
+        .summary("Shows how far each erasure is, and which copies may still have its data.")
+        .complexity("O(N) where N is the number of erasures.")
+        .since("8.8.0");
+    group
+        .immediate("tenant|info", Exactly(3), info)
+        .flags(READS)
+        .summary("Shows the quotas and the usage of a tenant.")
+        .arguments("name:string")
+        .complexity("O(1)")
+        .since("8.8.0");
+    group
+        .immediate("tenant|list", Exactly(2), list)
+        .flags(READS)
+        .summary("Names all tenants.")
+        .complexity("O(N) where N is the number of tenants.")
+        .since("8.8.0");
+}
+
+fn list(cx: &mut Context<'_>) -> Outcome {
+    let tenants = cx.services.tenants.all();
+    cx.reply.array(tenants.len());
+    tenants.iter().for_each(|tenant| cx.reply.bulk(tenant.name.as_bytes()));
+    Ok(())
+}
+
+fn info(cx: &mut Context<'_>) -> Outcome {
+    let services = cx.services;
+    let tenant = services.tenants.get(cx.args.at(2))?;
+    let definition = tenant.definition();
+    let awake = services.awake_tenants.of(&tenant);
+    let texts = [
+        ("name", &*tenant.name),
+        ("state", if awake.is_some() { "awake" } else { "asleep" }),
+        ("eviction", definition.eviction_policy()),
+    ];
+    let mut numbers = Vec::from(Quota::ALL.map(|quota| (quota.name(), definition.limit(quota))));
+    numbers.push(("bytes", services.persistence.bytes_of(tenant.partition)));
+    numbers.push(("clients", awake.map_or(0, |it| it.clients.table.count() as u64)));
+    numbers.extend(COUNTERS.into_iter().map(|(name, _)| name).zip(tenant.usage.totals()));
+    cx.reply.map(texts.len() + numbers.len());
+    write_fields(cx.reply, &texts, &numbers);
+    Ok(())
+}
+
+async fn erasures(cx: &mut Context<'_>) -> Outcome {
+    let finished = Finished::load(cx.services.store()).await?;
+    let mut removals = cx.services.tenants.removals();
+    removals.retain(|_, removal| removal.erases);
+    let copies =
+        if removals.is_empty() { Vec::new() } else { cx.services.persistence.copies().await? };
+    cx.reply.array(removals.len());
+    for (partition, removal) in removals {
+        let erased_at = finished.at(partition, &removal);
+        let texts =
+            [("name", &*removal.name), ("state", erased_at.map_or("erasing", |_| "erased"))];
+        let numbers =
+            [("dropped_ms", removal.dropped_at.0), ("erased_ms", erased_at.map_or(0, |it| it.0))];
+        cx.reply.map(texts.len() + numbers.len() + 1);
+        write_fields(cx.reply, &texts, &numbers);
+        let holders = copies.iter().filter(|copy| erased_at.is_none_or(|at| copy.since <= at));
+        cx.reply.bulk(b"copies");
+        cx.reply.array(holders.clone().count());
+        for copy in holders {
+            cx.reply.map(2);
+            write_fields(cx.reply, &[("kind", copy.kind), ("location", &copy.location)], &[]);
+        }
+    }
+    Ok(())
+}
+
+fn write_fields(reply: &mut Reply, texts: &[(&str, &str)], numbers: &[(&str, u64)]) {
+    for (name, text) in texts {
+        reply.bulk(name.as_bytes());
+        reply.bulk(text.as_bytes());
+    }
+    for (name, number) in numbers {
+        reply.bulk(name.as_bytes());
+        reply.unsigned(*number);
+    }
+}

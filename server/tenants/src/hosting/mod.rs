@@ -1,0 +1,139 @@
+//! The thread that wakes tenants, does their periodic work, and removes the dropped ones.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `keeper` | the task of one tenant, from its waking until it sleeps |
+//! | `removing` | clears and erases the data of dropped tenants |
+//! | `saving` | stores their counters and parameters |
+
+mod keeper;
+mod removing;
+mod saving;
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferrokit_module::{Job, JobBody, Module};
+use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::system::rounds::next_round;
+use tokio::task::{JoinSet, LocalSet, spawn_local};
+use tokio::time::{sleep, timeout};
+
+/// The pause after a failure, and between two looks at what rings no bell.
+const RETRY_TIME: Duration = Duration::from_secs(1);
+/// For so long the scripts of tenants may hold up the applier, or a change of the role.
+const STALL_TIME_MAX: Duration = Duration::from_secs(5);
+
+struct Hosting {
+    server: Arc<Services>,
+    /// Each makes an instance of a module.
+    modules: Vec<fn() -> Module>,
+    /// The tenants that are awake, although nothing holds them.
+    lingering: Cell<usize>,
+    has_unsaved_sleepers: Cell<bool>,
+    is_stopping: Cell<bool>,
+}
+
+impl Hosting {
+    /// During a pause the data must stand still, so that a replica can catch up and take over.
+    fn is_paused(&self) -> bool {
+        self.server.clients.pause.check(self.server.monotonic()).is_some()
+    }
+
+    fn may_write(&self) -> bool {
+        !self.server.store().is_replica() && !self.is_paused()
+    }
+}
+
+pub(crate) fn job(server: Arc<Services>, modules: Vec<fn() -> Module>) -> (&'static str, JobBody) {
+    let body: JobBody = Box::new(move |mut job| {
+        Box::pin(async move {
+            let mut news = server.tenants.subscribe();
+            let catalog = &server.tenants;
+            let is_needed =
+                news.wait_for(|()| catalog.count() > 0 || !catalog.removals().is_empty());
+            if job.wait_for(is_needed).await.is_none() {
+                return drop(server.awake_tenants.take_calls());
+            }
+            let hosting = Rc::new(Hosting {
+                server,
+                modules,
+                lingering: Cell::new(0),
+                has_unsaved_sleepers: Cell::new(false),
+                is_stopping: Cell::new(false),
+            });
+            match tokio::runtime::Builder::new_current_thread().enable_time().build() {
+                Ok(runtime) => LocalSet::new().block_on(&runtime, run(&hosting, job)),
+                Err(error) => {
+                    tracing::error!(%error, "the tenants have no runtime; stopping");
+                    hosting.server.instance.request_shutdown();
+                }
+            }
+            hosting.server.awake_tenants.clear();
+        })
+    });
+    ("ferrokit-tenants", body)
+}
+
+async fn run(hosting: &Rc<Hosting>, mut job: Job<'_>) {
+    let server = &hosting.server;
+    let Some(mut calls) = server.awake_tenants.take_calls() else { return };
+    spawn_local(count_data(Arc::clone(server)));
+    spawn_local(end_stalling_scripts(Arc::clone(server)));
+    spawn_local(removing::clear_dropped(Rc::clone(hosting)));
+    spawn_local(removing::erase_cleared(Rc::clone(hosting)));
+    spawn_local(saving::save_sleepers_for_ever(Rc::clone(hosting)));
+    let mut keepers = JoinSet::new();
+    while let Some(Some(call)) = job.wait_for(calls.recv()).await {
+        while keepers.try_join_next().is_some() {}
+        keepers.spawn_local(keeper::answer(Rc::clone(hosting), call));
+    }
+    drop(calls);
+    hosting.is_stopping.set(true);
+    for services in server.awake_tenants.all() {
+        services.scripts.running.shut_down();
+        services.tenant().into_iter().for_each(|tenant| tenant.bell.notify_one());
+    }
+    // The workers give their clients as long. Each keeper then stores its counters.
+    let grace = Duration::from_secs(server.settings.shutdown_timeout.get_unsigned());
+    let all_ended = async {
+        saving::save_sleepers(hosting).await;
+        while keepers.join_next().await.is_some() {}
+    };
+    _ = timeout(grace.saturating_add(RETRY_TIME), all_ended).await;
+}
+
+/// Has the engine count its data, so that the bytes of idle tenants are known too.
+async fn count_data(server: Arc<Services>) {
+    let Some(inventory) = server.persistence.engine().as_inventory() else { return };
+    loop {
+        match inventory.count().await {
+            Ok(true) => return,
+            Ok(false) => next_round().await,
+            Err(error) => {
+                tracing::warn!(%error, "the data of the tenants cannot be counted");
+                sleep(10 * RETRY_TIME).await;
+            }
+        }
+    }
+}
+
+/// While the holder of `transition` waits for the keys of a script, no tenant can be woken, and the
+/// operator cannot lower that script's quota.
+async fn end_stalling_scripts(server: Arc<Services>) {
+    loop {
+        sleep(RETRY_TIME).await;
+        let began = server.monotonic();
+        if timeout(STALL_TIME_MAX, server.awake_tenants.transition.lock()).await.is_ok() {
+            continue;
+        }
+        for services in server.awake_tenants.all() {
+            if services.scripts.running.end_begun_before(began) {
+                let tenant = services.tenant().map(|tenant| &*tenant.name);
+                tracing::warn!(tenant, "a long script is ended, because replication is held up");
+            }
+        }
+    }
+}
