@@ -83,7 +83,9 @@ fn whole_values_in_the_log_slow_the_writers_instead_of_ending_a_full_sync() {
     primary.wait_for("sync_full", "1");
     let offset = || primary.info("master_repl_offset").parse::<u64>().unwrap();
     let end = offset() + (56 << 20);
-    while offset() < end && primary.info("sync_full") == "1" {
+    // On a busy machine the sync can end first. Each write then adds only a few bytes to the log.
+    let is_syncing = || replica.info("master_link_status") != "up";
+    while offset() < end && is_syncing() && primary.info("sync_full") == "1" {
         (0..8).for_each(|_| _ = client.ask("SETRANGE key0 1 w"));
     }
     link.slow_down(false);
