@@ -8,6 +8,7 @@
 
 #![forbid(unsafe_code)]
 
+mod address;
 mod arguments;
 mod framing;
 pub mod integer;
@@ -21,6 +22,7 @@ mod slot;
 mod values;
 mod words;
 
+pub use address::join_address;
 pub use arguments::{Arguments, Command, OwnedCommand};
 pub use framing::is_one_reply;
 pub use integer::{parse_integer, push_integer};

@@ -34,9 +34,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub use agent::{Agent, Config, Kept, Restoration};
 pub use data::{Arrival, Backlog, Data, Departure, Duty, Follower, Precision, Volume};
 pub use ferrokit_cluster::{MapError, NodeId};
-pub use ferrokit_protocol::{SLOTS, Slot, SlotSet, slot_of};
+pub use ferrokit_protocol::{SLOTS, Slot, SlotSet, join_address, slot_of};
 pub use gate::{Gate, Intent, Pass, Route, View};
-pub use map::join_address;
 
 /// The versions of the protocol that this release speaks. A release keeps that of the one before.
 pub const PROTOCOLS: RangeInclusive<u32> = 1..=1;

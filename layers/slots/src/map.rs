@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::wire::{Attempt, Move, Profile, Progress, Server, Shard, SlotMap};
-use crate::{NodeId, SlotSet};
+use crate::{NodeId, SlotSet, join_address};
 
 /// The members of the Raft group, if there are so many servers.
 pub(crate) const VOTERS: u32 = 5;
@@ -11,11 +11,6 @@ pub(crate) const VOTERS: u32 = 5;
 const TIMEOUT_MIN: Duration = Duration::from_millis(500);
 /// A new leader of the Raft group comes after so much silence at the earliest.
 const ELECTION_TIME: Duration = Duration::from_secs(1);
-
-/// `host:port`, with brackets around an address of IPv6.
-pub fn join_address(host: &str, port: u32) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
 
 impl SlotMap {
     /// The shard of a server.

@@ -1,6 +1,6 @@
 //! [`AccessControl`]: the users, what each may do, and the records of what they did.
 //!
-//! This room knows commands only by the numbers of a [`Catalog`](catalog::Catalog).
+//! This room knows commands only by the numbers of a [`Catalog`].
 //!
 //! | module | subject |
 //! |---|---|

@@ -1,6 +1,6 @@
 //! The values of the parameters of cluster mode.
 
-use ferrokit_slots::join_address;
+use ferrokit_protocol::join_address;
 
 use super::list::ListValue;
 use super::primary::parse_host;
