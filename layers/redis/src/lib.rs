@@ -93,3 +93,10 @@ pub mod compared {
 pub mod rewrite {
     pub use crate::datatypes::strings::Rewrite;
 }
+
+/// What a store keeps in order to call later rooms. These take the store, so each closes a circle.
+/// They are the only names that a room may use from a later one.
+mod callbacks {
+    pub(crate) use crate::extensions::types::TypeRegistry;
+    pub(crate) use crate::write_path::{Capturer, Lookups, Participant};
+}

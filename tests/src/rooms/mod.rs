@@ -2,6 +2,7 @@
 //!
 //! A room is a module at the crate's root, usually a folder. It may use itself and earlier rooms.
 //! A name that `lib.rs` exports counts for the room that it comes from. Links in comments are free.
+//! So is the module `callbacks` of `lib.rs`, in which a crate declares its circles.
 
 mod paths;
 #[cfg(test)]
@@ -84,7 +85,7 @@ fn violations(sources: &Sources, rooms: &[&str], fixtures: &[&str]) -> Vec<Strin
         };
         for path in paths_in(text, &module) {
             let name = path.root_name();
-            if fixtures.contains(&name) && path.module.contains(&"tests") {
+            if name == "callbacks" || fixtures.contains(&name) && path.module.contains(&"tests") {
                 continue;
             }
             let problem = match levels.get(name) {

@@ -19,6 +19,7 @@ use crate::layout::kind::Kind;
 use crate::layout::pages::HAS_FIELD_EXPIRIES;
 use crate::layout::value::Type;
 use crate::listeners::events::Event;
+use crate::listeners::notice::{Holds, Notice};
 use crate::store::Store;
 use crate::write_path::{Overlay, Record, Write};
 
@@ -124,10 +125,11 @@ impl Collection<'_> {
                 true => self.write_recorded(pages).await?,
                 false => self.write_directly(pages, None).await?,
             }
-            if let Kind::Module(name) = self.kind {
-                store.followers().note_value(self.db.keyspace, key, Some(name));
-            }
-            self.db.tell_edited(key);
+            let holds = match self.kind {
+                Kind::Module(name) => Holds::Module(name),
+                _ => Holds::Builtin,
+            };
+            store.tell(self.db.keyspace, key, Notice { holds, ..self.db.notice().of_edit() });
         }
         self.db.tally.changes += 1;
         if !self.exists {
@@ -160,7 +162,7 @@ impl Collection<'_> {
             Box::pin(store.save_for_snapshots(self.changed_page_keys())).await;
         }
         let _under_way = store.stripes().write_batch([(self.db.keyspace, self.key)].into_iter());
-        let written = shrinking(true, pin!(self.write_batch(&options))).await?;
+        let written = shrinking(true, pin!(self.write_batch(None, &options))).await?;
         written.into_iter().for_each(|written| self.db.tally.join(written.ticket));
         self.db.suspect(self.replaced_id);
         Ok(())
@@ -314,12 +316,11 @@ impl Collection<'_> {
         // The delete of a head needs no mark.
         let shrinks = self.draft.head.change != Change::Removed && self.resize().is_removal;
         let written = match (self.draft.head.change, pages, record) {
-            (_, _, Some(record)) => self.write_batch_with(record, &options).await?,
             (Change::None, 0, None) => None,
             (_, 0, None) => {
                 Some(shrinking(shrinks, pin!(self.head_write().alone(store, &options))).await?)
             }
-            _ => shrinking(shrinks, pin!(self.write_batch(&options))).await?,
+            (_, _, record) => shrinking(shrinks, pin!(self.write_batch(record, &options))).await?,
         };
         if let Some(written) = written {
             self.db.tally.join(written.ticket);
@@ -331,31 +332,18 @@ impl Collection<'_> {
         Ok(())
     }
 
-    fn write_batch_with<'a>(
-        &'a mut self,
-        record: &'a mut Record<'_>,
-        options: &'a WriteOptions,
-    ) -> Boxed<'a, Option<Written>> {
-        Box::pin(async move {
-            record.add_to(&mut self.draft.batch.writes);
-            let options = record.options(options);
-            let written = shrinking(record.shrinks, pin!(self.write_batch(&options))).await;
-            match &written {
-                Ok(None) => record.end_unwritten(),
-                written => record.end(written),
-            }
-            written
-        })
-    }
-
-    async fn write_batch(&mut self, options: &WriteOptions) -> Result<Option<Written>> {
+    async fn write_batch(
+        &mut self,
+        record: Option<&mut Record<'_>>,
+        options: &WriteOptions,
+    ) -> Result<Option<Written>> {
         let store = self.db.store;
         let mut batch = std::mem::take(&mut self.draft.batch);
         self.for_each_page_write(|write| write.add_to_batch(store, &mut batch));
         if self.draft.head.change != Change::None {
             self.head_write().add_to_batch(store, &mut batch);
         }
-        let written = store.commit(Write::EditBatch(&batch), options).await;
+        let written = store.commit_batch(&mut batch, record, options).await;
         batch.clear();
         self.draft.batch = batch;
         match written {

@@ -45,10 +45,7 @@ impl Collection<'_> {
     /// Describes the change of one element; see [`Steps::add`](crate::layout::changes::Steps::add).
     #[inline]
     pub(crate) fn describe(&mut self, command: &str, leading: &[Item<'_>], element: &[Item<'_>]) {
-        if self.is_described() {
-            self.draft.description.steps.add(command, leading, element);
-            self.note_told();
-        }
+        self.describe_with(|out| out.add(command, leading, element));
     }
 
     /// Like [`describe`](Self::describe), with the element's old value if that is wanted.
@@ -68,10 +65,7 @@ impl Collection<'_> {
     /// Describes a command that takes no further elements.
     #[inline]
     pub(crate) fn describe_command(&mut self, command: &str, items: &[Item<'_>]) {
-        if self.is_described() {
-            self.draft.description.steps.add_alone(command, items);
-            self.note_told();
-        }
+        self.describe_with(|out| out.add_alone(command, items));
     }
 
     /// Lets a function add steps, if the changes are described.
@@ -80,6 +74,32 @@ impl Collection<'_> {
         if self.is_described() {
             add(&mut self.draft.description.steps);
             self.note_told();
+        }
+    }
+
+    /// Like [`describe_with`](Self::describe_with), for a description that has to read the collection.
+    #[inline]
+    pub(crate) async fn describe_by_reading<'a>(
+        &'a mut self,
+        describe: impl FnOnce(&'a mut Self) -> Boxed<'a, ()>,
+    ) -> Result<()> {
+        if self.is_described() { describe(self).await } else { Ok(()) }
+    }
+
+    /// Reads what a command is about to replace, if a reader wants that.
+    #[inline]
+    pub(crate) async fn read_old<'a, T: Default>(
+        &'a mut self,
+        read: impl FnOnce(&'a mut Self) -> Boxed<'a, T>,
+    ) -> Result<T> {
+        if self.wants_old_values() { read(self).await } else { Ok(T::default()) }
+    }
+
+    /// Like [`describe_with`](Self::describe_with), for items that only a merge needs.
+    #[inline]
+    pub(crate) fn describe_for_merge(&mut self, add: impl FnOnce(&mut Steps)) {
+        if self.is_shared() {
+            self.describe_with(add);
         }
     }
 

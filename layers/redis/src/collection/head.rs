@@ -82,7 +82,7 @@ pub(crate) async fn edit_head<T: Send>(
     }
     if outcome.is_some() {
         db.tally.changes += 1;
-        db.store.tell_edited(db.keyspace, key, db.client);
+        db.store.tell(db.keyspace, key, db.notice().of_edit());
     }
     Ok(outcome)
 }

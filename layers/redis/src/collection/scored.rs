@@ -247,20 +247,18 @@ pub(crate) async fn put(
 /// Tells the replicator of a member that is added with the score that it has.
 #[inline]
 pub(crate) fn describe_unchanged(set: &mut Collection<'_>, member: &[u8], score: f64) {
-    if set.is_shared() {
-        set.describe_unchanged("zadd", member, &text_of(score));
-    }
+    set.describe_for_merge(|out| out.add("zadd", &[], &[Item::Unchanged(member, &text_of(score))]));
 }
 
 /// Tells the replicator that the next score is a sum.
 #[inline]
 pub(crate) fn describe_increment(set: &mut Collection<'_>, old: Option<f64>, delta: f64) {
-    if set.is_shared() {
+    set.describe_for_merge(|out| {
         let old = old.map(text_of);
         let amount = &text_of(delta);
         let increment = Increment { arithmetic: Arithmetic::Score, amount, old: old.as_deref() };
-        set.describe("zadd", &[], &[Item::Increment(increment)]);
-    }
+        out.add("zadd", &[], &[Item::Increment(increment)]);
+    });
 }
 
 fn text_of(score: f64) -> Vec<u8> {
@@ -338,9 +336,7 @@ pub(crate) async fn remove(set: &mut Collection<'_>, member: &[u8]) -> Result<bo
 
 /// Removes the members with ranks that the set has.
 pub(crate) async fn remove_ranks(set: &mut Collection<'_>, ranks: Range<usize>) -> Result<()> {
-    if set.is_described() {
-        describe_removals(set, ranks.clone()).await?;
-    }
+    set.describe_by_reading(|set| describe_removals(set, ranks.clone())).await?;
     let ranks = ORDER.detach_within(set, ranks).await?;
     let in_table = if is_large(set) { ranks.len() } else { 0 };
     for taken in (0..in_table).step_by(HELD_MEMBERS_MAX) {

@@ -1,6 +1,6 @@
 //! What a [`Collection`] does for a [shared key](crate::shared) beside describing its changes.
 
-use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_protocol::refusal::Result;
 
 use super::Collection;
 use crate::concurrency::Boxed;
@@ -8,20 +8,33 @@ use crate::db::shared::{FIELD_EXPIRIES, TOO_MANY_CHANGES};
 use crate::layout::changes::Item;
 use crate::layout::kind::Kind;
 use crate::layout::value::Type;
-use crate::write_path::{Record, Write};
+use crate::write_path::Batch;
+use crate::write_path::Record;
 
 impl Collection<'_> {
     /// Describes an addition that changes nothing. It must still win over a concurrent removal.
     #[inline]
     pub(crate) fn describe_unchanged(&mut self, command: &str, name: &[u8], value: &[u8]) {
-        if self.is_shared() {
-            self.describe(command, &[], &[Item::Unchanged(name, value)]);
-        }
+        self.describe_for_merge(|out| out.add(command, &[], &[Item::Unchanged(name, value)]));
+    }
+
+    /// Like [`commit`](Self::commit), for a command that has found all its members as it wants them.
+    pub(crate) async fn confirm_members(&mut self) -> Result<()> {
+        if self.has_shared_members() { self.commit().await } else { Ok(()) }
+    }
+
+    /// Like [`describe_by_reading`](Self::describe_by_reading), for items that only a merge needs.
+    #[inline]
+    pub(crate) async fn describe_for_merge_by_reading<'a>(
+        &'a mut self,
+        describe: impl FnOnce(&'a mut Self) -> Boxed<'a, ()>,
+    ) -> Result<()> {
+        if self.is_shared() { describe(self).await } else { Ok(()) }
     }
 
     /// Whether the replicator has yet to learn of some members, which may all be unchanged.
     #[inline]
-    pub(crate) fn has_shared_members(&self) -> bool {
+    pub(super) fn has_shared_members(&self) -> bool {
         self.is_shared()
             && matches!(self.kind, Kind::Builtin(Type::Set | Type::SortedSet))
             && self.draft.description.steps.bytes() > 0
@@ -72,12 +85,8 @@ impl Collection<'_> {
             let store = self.db.store;
             let mut record = Record::new(store, store.readers(), changes);
             record.seal(None).await?;
-            let options = record.options(&self.db.write_options());
-            let batch = &mut self.draft.batch.writes;
-            record.add_to(batch);
-            let written = store.commit(Write::Batch(batch), &options).await.map_err(Refusal::from);
-            batch.clear();
-            record.end(&written);
+            let options = self.db.write_options();
+            let written = store.commit_batch(&mut Batch::new(), Some(&mut record), &options).await;
             self.db.tally.join(written?.ticket);
             Ok(())
         })

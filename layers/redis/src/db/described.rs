@@ -5,9 +5,11 @@
 
 use ferrokit_engine::{Edit, EditValue, Entry, Parts, Span, Splices, UnixMillis};
 use ferrokit_protocol::refusal::{Result, unless_damaged};
+use smallvec::SmallVec;
 
 use super::Db;
 use super::write::{Decision, Existence, Target};
+use super::{PLAIN_PUTS_MAX, PlainPut};
 use crate::concurrency::Boxed;
 use crate::layout::changes::{Audience, Item, Op, Subject, push_step, push_string};
 use crate::layout::header::Header;
@@ -17,10 +19,13 @@ use crate::layout::paged_strings::StringHead;
 use crate::layout::type_name::KeyType;
 use crate::layout::value::{FIRST_MARK, Value};
 use crate::listeners::readers::Coverage;
+use crate::listeners::readers::Readers;
 use crate::write_path::{Change, Overlay, WriteStamp};
 
 /// The edit of a string up to this length is described by the whole string.
 const WHOLE_STRING_BYTES_MAX: usize = 1 << 10;
+/// The bytes of a change beside its key and its string.
+const CHANGE_BYTES: usize = 32;
 
 /// What a key holds.
 #[derive(Debug, Clone, Copy)]
@@ -203,6 +208,73 @@ impl Db<'_> {
         let mut look = |parts: Parts<'_>| state = Some(KeyState::of(parts));
         let read = unless_damaged(self.peek_parts(key, &[Header::SPAN], &mut look).await)?;
         Ok(if read.is_some() { state } else { Some(KeyState::DAMAGED) })
+    }
+
+    /// Reads a string before its increment in an overlay. The time stands still from here on: if the
+    /// key expired before the write, the amount would be wrong.
+    async fn hold_counter(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        if let Some(overlay) = self.overlay.as_deref_mut().filter(|it| it.frozen_at.is_none()) {
+            overlay.freeze_time(self.store.now());
+        }
+        self.copy_string(key).await
+    }
+
+    fn copy_string<'a>(&'a mut self, key: &'a [u8]) -> Boxed<'a, Option<Vec<u8>>> {
+        Box::pin(async move {
+            let mut string = None;
+            let mut copy =
+                |it: Entry<'_>| string = Value::decode(it.value).as_string().map(Vec::from);
+            self.peek(key, &mut copy).await?;
+            Ok(string)
+        })
+    }
+
+    /// The changes of puts without an overlay. Returns `None` if a put needs an overlay after all.
+    pub(super) async fn describe_puts(
+        &mut self,
+        readers: &Readers,
+        puts: &[PlainPut<'_>],
+    ) -> Result<Option<Vec<u8>>> {
+        let Self { store, keyspace, .. } = *self;
+        let bytes = puts.iter().map(|put| CHANGE_BYTES + put.key.len() + put.value.len()).sum();
+        let mut changes = Vec::with_capacity(bytes);
+        if !readers.feeds.is_empty() && puts.len() > 1 {
+            let keys: SmallVec<[_; PLAIN_PUTS_MAX]> = puts.iter().map(|put| put.key).collect();
+            store.engine().prefetch(keyspace, &keys);
+        }
+        for (index, put) in puts.iter().enumerate() {
+            let is_in_scope = store.is_in_shared_scope(keyspace, put.key);
+            let coverage = readers.coverage(keyspace, put.key).shared_if(is_in_scope);
+            if coverage.is_feed
+                || coverage.wants_old_values
+                || readers.failure.is_some()
+                || put.value.len() > store.piece_bytes_max(coverage.feeds)
+                || store.is_too_long(put.key)
+                || store.has_participant_for(keyspace, put.key)
+            {
+                return Ok(None);
+            }
+            let mut subject = Subject::new(Op::Update, keyspace, put.key);
+            subject.key_type = Some(KeyType::STRING);
+            subject.expire_at = put.expire_at;
+            subject.hints.sets_lifetime = coverage.is_shared;
+            // To a tap and a replicator it makes no difference what the key has held.
+            if coverage.feeds > 0 {
+                let earlier = puts[..index].iter().rfind(|it| it.key == put.key);
+                let old = match earlier {
+                    Some(earlier) => Some((KeyType::STRING, earlier.expire_at)),
+                    None => self.key_state(put.key).await?.map(|it| (it.key_type, it.expire_at)),
+                };
+                if old.is_none_or(|(key_type, _)| key_type != KeyType::STRING) {
+                    subject.op = Op::Create;
+                }
+                subject.had_expiry = old.is_some_and(|(_, expire_at)| expire_at.is_some());
+            }
+            if coverage.is_recorded {
+                subject.push(&mut changes, "set", &[Item::Value(put.value)]);
+            }
+        }
+        Ok(Some(changes))
     }
 
     fn set_within_write(&mut self, is_within: bool) {

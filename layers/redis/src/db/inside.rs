@@ -14,12 +14,14 @@ use ferrokit_engine::{
 };
 use ferrokit_protocol::refusal::{Refusal, Result, unless_damaged};
 
+use super::PlainPut;
 use super::read::VisitParts;
 use super::write::{Decision, Existence, Target};
 use super::{Db, Scope};
 use crate::concurrency::Boxed;
 use crate::concurrency::claims::{Claim, Claimed};
 use crate::concurrency::key_name::KeyName;
+use crate::layout::value::{Value, encode_string};
 use crate::store::Store;
 use crate::write_path::transaction::Transaction;
 use crate::write_path::{Change, PendingEdit, PendingWrite, Uncopied};
@@ -318,7 +320,16 @@ impl<'s> Db<'s> {
         existence: Existence,
     ) -> Boxed<'a, Option<bool>> {
         Box::pin(async move {
-            let mut scope = self.begin_untold(self.claim(key).await);
+            let claim = self.claim(key).await;
+            // The most common write needs no overlay for its record.
+            if existence == Existence::Ignored
+                && let Some(value) = Value::decode(stored).as_string()
+                && encode_string(value, &mut Vec::new()) == stored
+                && self.try_put_claimed(&claim, &[PlainPut { key, value, expire_at }]).await?
+            {
+                return Ok(None);
+            }
+            let mut scope = self.begin_untold(claim);
             let mut db = self.within(&mut scope);
             let existed = db.put_quietly(key, stored, expire_at, existence).await?;
             self.commit(scope).await?;

@@ -11,19 +11,21 @@
 //!
 //! A key that is too long for the engine is absent, and cannot be written.
 
+mod conditional;
 pub(crate) mod described;
 mod inside;
 mod intent;
+mod listing;
 pub(crate) mod orphan;
 pub(crate) mod ownership;
 mod paged;
 mod plain_puts;
 mod read;
 pub(crate) mod reclaim;
-mod recorded_puts;
+
 mod replacement;
 pub(crate) mod shared;
-mod shared_counters;
+
 mod sweeps;
 mod write;
 
@@ -31,6 +33,7 @@ use ferrokit_engine::{Durability, KeyspaceId, KvRead, UnixMillis, WriteOptions};
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 pub(crate) use self::intent::{Counting, Intent};
+pub use self::listing::Listing;
 pub use self::plain_puts::{PLAIN_BYTES_MAX, PLAIN_PUTS_MAX, PlainPut};
 pub(crate) use self::read::whole;
 pub use self::read::{KeyInfo, ManyVisitor};
@@ -38,6 +41,7 @@ use crate::concurrency::key_name::KeyHash;
 use crate::drafts::{CombinedWrite, KeptRead, Sharing};
 use crate::layout::header::CollectionId;
 use crate::listeners::events::{ClientId, Event, EventClass, Interest, Subkeys};
+use crate::listeners::notice::{Holds, Notice};
 use crate::store::Store;
 use crate::write_path::transaction::{KeySet, Transaction};
 pub use crate::write_path::{Change, Tally};
@@ -252,7 +256,7 @@ impl<'s> Db<'s> {
         }
         self.notify(event, key);
         self.tally.changes += 1;
-        self.tell_edited(key);
+        self.store.tell(self.keyspace, key, self.notice().of_edit());
     }
 
     /// Notifies client-side caches of a change that has no keyspace event.
@@ -260,8 +264,7 @@ impl<'s> Db<'s> {
     pub fn modified(&mut self, key: &[u8]) {
         self.tally.changes += 1;
         match self.overlay {
-            None if self.wakes_waiters => self.store.tell_modified(self.keyspace, key, self.client),
-            None => self.store.tell_modified_without_waking(self.keyspace, key, self.client),
+            None => self.store.tell(self.keyspace, key, self.notice()),
             Some(_) => self.note_pending_write(key),
         }
     }
@@ -273,12 +276,14 @@ impl<'s> Db<'s> {
         }
     }
 
-    /// Tells of the edit of a value outside a transaction.
+    /// For a write outside a transaction.
     #[inline]
-    pub(crate) fn tell_edited(&self, key: &[u8]) {
-        match self.wakes_waiters {
-            true => self.store.tell_edited(self.keyspace, key, self.client),
-            false => self.store.tell_observer(self.keyspace, key, self.client),
+    pub(crate) fn notice(&self) -> Notice {
+        Notice {
+            client: self.client,
+            holds: Holds::Builtin,
+            is_edit: false,
+            wakes: self.wakes_waiters,
         }
     }
 

@@ -1,33 +1,31 @@
 //! [`PlainPut`]: a write of a string that reads nothing and sends no event.
 //!
 //! Several of them need no claim, because the engine's batch alone makes them atomic. A short MSET
-//! is written this way, and so are the SETs of a pipeline.
+//! is written this way, and so are the SETs of a pipeline. Only a record needs claims, for the order
+//! of each key's writes.
 
-use std::cell::Cell;
-
-use ferrokit_engine::{UnixMillis, WriteBatch};
+use ferrokit_engine::UnixMillis;
 use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
 use super::Db;
 use crate::concurrency::Boxed;
+use crate::concurrency::claims::{Claim, Claimed};
+use crate::concurrency::key_name::KeyName;
 use crate::concurrency::pace::note_bytes;
+
 use crate::concurrency::stripes::KeyWrite;
 use crate::layout::paged_strings::INLINE_BYTES_MAX;
 use crate::layout::value::encode_string;
 use crate::listeners::events::{EventClass, Interest};
 use crate::store::Store;
-use crate::write_path::Write;
+use crate::write_path::{Batch, Record};
 
 /// The most puts that are written together. Their batch does not pause.
 pub const PLAIN_PUTS_MAX: usize = 64;
 /// The most bytes of their keys and values. So no string needs a page.
 pub const PLAIN_BYTES_MAX: usize = 80 << 10;
 const _: () = assert!(PLAIN_BYTES_MAX < INLINE_BYTES_MAX);
-
-thread_local! {
-    static SPARE_BATCH: Cell<WriteBatch> = Cell::default();
-}
 
 /// A string that replaces whatever its key holds.
 #[derive(Debug, Clone, Copy)]
@@ -68,16 +66,16 @@ impl<'s> Db<'s> {
             return Ok(false);
         }
         if self.records_any(puts) {
-            return self.try_put_recorded(puts).await;
+            return self.claim_and_put(puts).await;
         }
         let Some(mut writes) = self.begin_plain_writes(puts) else { return Ok(false) };
-        let batch = self.batch_of_puts(puts);
-        let commit = store.commit(Write::Batch(&batch), &self.write_options());
+        let mut batch = self.batch_of_puts(puts);
+        let commit = store.commit_batch(&mut batch, None, &self.write_options());
         if !commit.is_ready() {
             writes.iter_mut().for_each(KeyWrite::prepare_to_wait);
         }
         let written = commit.await;
-        keep_batch(batch);
+
         self.tally.join(written?.ticket);
         for (put, write) in puts.iter().zip(&mut writes) {
             store.note_access(write.hash());
@@ -100,28 +98,69 @@ impl<'s> Db<'s> {
             && puts.iter().any(is_recorded)
     }
 
-    /// Like [`try_put_together`](Self::try_put_together) for one string, if its change is recorded.
-    /// That is cheaper than a transaction.
-    pub(crate) fn try_put_one_recorded<'a>(&'a mut self, put: PlainPut<'a>) -> Boxed<'a, bool> {
-        Box::pin(async move {
-            let puts = [put];
-            Ok(self.records_any(&puts)
-                && self.are_plain(&puts)
-                && self.try_put_recorded(&puts).await?)
-        })
-    }
-
-    /// Give the batch back with [`keep_batch`].
     #[inline]
-    pub(super) fn batch_of_puts(&self, puts: &[PlainPut<'_>]) -> WriteBatch {
-        let mut batch = SPARE_BATCH.try_with(Cell::take).unwrap_or_default();
+    fn batch_of_puts(&self, puts: &[PlainPut<'_>]) -> Batch {
+        let mut batch = Batch::new();
         let mut scratch = Vec::new();
         for put in puts {
             let stored = encode_string(put.value, &mut scratch);
-            batch.put(self.keyspace, put.key, stored, put.expire_at);
+            batch.writes.put(self.keyspace, put.key, stored, put.expire_at);
         }
-        note_bytes(batch.bytes());
+        note_bytes(batch.writes.bytes());
         batch
+    }
+
+    /// Writes puts with their record, under a claim of their keys. Returns `false` if they need an
+    /// overlay. The caller notes the accesses, and tells the listeners.
+    pub(super) async fn try_put_claimed(
+        &mut self,
+        claim: &Claim<'_>,
+        puts: &[PlainPut<'_>],
+    ) -> Result<bool> {
+        let Self { store, keyspace, .. } = *self;
+        let readers = store.readers();
+        let Some(changes) = self.describe_puts(&readers, puts).await? else { return Ok(false) };
+        let mut record = Record::new(store, readers, changes);
+        record.seal(None).await?;
+        let names = claim.keys().iter().map(|it| (it.hash, keyspace, &*it.key));
+        let under_way = store.stripes().write_claimed(names);
+        let mut batch = self.batch_of_puts(puts);
+        let written =
+            store.commit_batch(&mut batch, Some(&mut record), &self.write_options()).await?;
+        drop(under_way);
+        self.tally.join(written.ticket);
+        for put in puts {
+            put.expire_at.into_iter().for_each(|at| store.note_expiry(keyspace, put.key, at));
+        }
+        Ok(true)
+    }
+
+    fn claim_and_put<'a>(&'a mut self, puts: &'a [PlainPut<'_>]) -> Boxed<'a, bool> {
+        Box::pin(async move {
+            let store = self.store;
+            let Some(claim) = store.stripes().try_claim(self.prefetch_names(puts)).await else {
+                return Ok(false);
+            };
+            if !self.try_put_claimed(&claim, puts).await? {
+                return Ok(false);
+            }
+            claim.keys().iter().for_each(|name| store.note_access(name.hash));
+            drop(claim);
+            puts.iter().for_each(|put| self.modified(put.key));
+            Ok(true)
+        })
+    }
+
+    /// Loads the locks of the keys into the processor's cache.
+    fn prefetch_names(&self, puts: &[PlainPut<'_>]) -> Claimed {
+        let keys: SmallVec<[_; PLAIN_PUTS_MAX]> = puts.iter().map(|put| put.key).collect();
+        let hashes = self.store.prefetch_accesses(self.keyspace, &keys);
+        self.store.stripes().prefetch(&hashes);
+        // Names are long, so they are made in their order.
+        let mut order: SmallVec<[_; PLAIN_PUTS_MAX]> = hashes.iter().copied().zip(keys).collect();
+        order.sort_unstable_by_key(|(hash, _)| *hash);
+        let name_of = |(hash, key)| KeyName::with_hash(hash, self.keyspace, key);
+        Claimed::of(order.into_iter().map(name_of).collect())
     }
 
     /// Begins a write of each key, if no put needs more and no claim is in the way.
@@ -166,12 +205,4 @@ impl<'s> Db<'s> {
             && store.puts_without_events(expires)
             && !(store.followers().has_any() && store.followers().follow_several(keys))
     }
-}
-
-/// Keeps the buffers of a batch for the thread's next puts.
-#[inline]
-pub(super) fn keep_batch(mut batch: WriteBatch) {
-    batch.clear();
-    // While the thread ends, the batch is just dropped.
-    let _ = SPARE_BATCH.try_with(|spare| spare.set(batch));
 }

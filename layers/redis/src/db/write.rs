@@ -15,6 +15,7 @@ use crate::concurrency::stripes::KeyWrite;
 use crate::layout::header::Header;
 use crate::layout::paged_strings::{INLINE_BYTES_MAX, StringHead, has_heads};
 use crate::listeners::events::Event;
+use crate::listeners::notice::Holds;
 use crate::write_path::{Change, Write};
 
 /// Whether a put reports that its key existed. That may cost a read.
@@ -160,7 +161,7 @@ impl<'s> Db<'s> {
         }
         let existed = self.remove_value(key).await?;
         if existed && self.overlay.is_none() {
-            self.store.followers().note_value(self.keyspace, key, None);
+            self.store.followers().note_value(self.keyspace, key, Holds::Unknown);
         }
         self.suspect(id);
         Ok(existed)

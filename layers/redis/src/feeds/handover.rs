@@ -3,17 +3,19 @@
 
 use std::sync::Arc;
 
-use ferrokit_engine::{KeyspaceId, SweepCursor, shrinking};
+use ferrokit_engine::{KeyspaceId, shrinking};
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::definitions::{FeedStart, check_options};
 use super::parts::{HELD_TIME, end_of};
 use super::reading::read_progress;
 use crate::concurrency::reservation::Selection;
+use crate::db;
 use crate::layout::feeds::Feed;
 use crate::layout::handover::{FeedCut, Handover};
 use crate::layout::journal::Listing;
 use crate::layout::journal::OPERATION;
+use crate::layout::keyspaces::DEADLINES;
 use crate::listeners::events::ClientId;
 use crate::store::Store;
 use crate::write_path::Tally;
@@ -136,10 +138,9 @@ impl Store {
         if self.read_definitions().await?.shard.is_some_and(|it| it.arriving.is_some()) {
             return Ok(true);
         }
-        let mut cursor = self.stores_deadlines().await?.then(SweepCursor::start);
-        while let Some(from) = cursor {
-            let found;
-            (found, cursor) = self.find_deadlines(&from, keys).await?;
+        let mut listing = db::Listing::begin();
+        while self.has_keyspace(DEADLINES) && !listing.is_done() {
+            let found = self.find_deadlines(&mut listing, keys).await?;
             if !found.is_empty() {
                 return Ok(true);
             }

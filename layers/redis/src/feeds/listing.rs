@@ -15,6 +15,7 @@ use ferrokit_protocol::refusal::Result;
 use super::reading::read_progress;
 use crate::concurrency::key_name::KeyName;
 use crate::datatypes::streams::feed::lagging_groups;
+use crate::db;
 use crate::layout::changes::{Change, Item, Op, Subject};
 use crate::layout::feeds::{Feed, WhenFull};
 use crate::layout::journal::{Listing, Progress};
@@ -184,9 +185,8 @@ impl Store {
                 keys.push(key.into());
             }
         };
-        let mut tally = Tally::default();
-        let mut db = self.db(feed.database, ClientId::default(), &mut tally);
-        let next = db.sweep_keys(cursor, SWEPT_AT_ONCE, &mut visit).await?.next;
+        let mut sweep = db::Listing::resume(cursor.clone());
+        sweep.next_keys(self, feed.database, SWEPT_AT_ONCE, &mut visit).await?;
         keys.retain(|key| readers.owns(key) && !self.is_feed(feed.database, key));
         keys.retain(|key| selection.as_ref().is_none_or(|selects| selects(key)));
         if self.is_any_moving(&keys) {
@@ -198,7 +198,7 @@ impl Store {
             }
         }
         open.counters.listed_keys.fetch_add(keys.len() as u64, Ordering::Relaxed);
-        Ok(Some(Listed { next }))
+        Ok(Some(Listed { next: sweep.cursor().cloned() }))
     }
 
     fn is_any_moving(&self, keys: &[Box<[u8]>]) -> bool {

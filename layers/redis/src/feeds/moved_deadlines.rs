@@ -1,11 +1,12 @@
 //! The stored [deadlines](super::deadlines) of keys that move to another shard.
 
-use ferrokit_engine::{BatchOp, Entry, KeyspaceId, SweepCursor, shrinking};
+use ferrokit_engine::{BatchOp, Entry, KeyspaceId, shrinking};
 use ferrokit_protocol::refusal::Result;
 
 use super::deadlines::{Deadline, SWEPT_AT_ONCE, encode, name_of, read};
 use super::reading::read_progress;
 use crate::concurrency::reservation::Selection;
+use crate::db::Listing;
 use crate::layout::changes::{Changes, Subject};
 use crate::layout::journal::damaged;
 use crate::layout::keyspaces::DEADLINES;
@@ -33,21 +34,19 @@ impl Store {
         Ok(len.entries > 0 || !len.exact)
     }
 
-    /// One step of a sweep: the names and keys of the selected deadlines, and where it goes on.
+    /// One step of a listing: the names and keys of the selected deadlines.
     pub(crate) async fn find_deadlines(
         &self,
-        cursor: &SweepCursor,
+        listing: &mut Listing,
         selection: &Selection,
-    ) -> Result<(Vec<(Key, Key)>, Option<SweepCursor>)> {
+    ) -> Result<Vec<(Key, Key)>> {
         let mut found = Vec::new();
         let mut visit = |name: &[u8], entry: Entry<'_>| {
             let key = key_of_deadline(entry.value).filter(|key| selection(key));
             found.extend(key.map(|key| (name.into(), key.into())));
         };
-        let mut tally = Tally::default();
-        let mut db = self.db(DEADLINES, ClientId::default(), &mut tally);
-        let next = db.sweep(cursor, SWEPT_AT_ONCE, &mut visit).await?.next;
-        Ok((found, next))
+        listing.next_entries(self, DEADLINES, SWEPT_AT_ONCE, &mut visit).await?;
+        Ok(found)
     }
 
     /// For each key, the change that is to tell of its expiry. The relay must have passed all flushes.
@@ -91,10 +90,9 @@ impl Store {
     }
 
     pub(super) async fn delete_deadlines(&self, selection: &Selection) -> Result<()> {
-        let mut cursor = self.stores_deadlines().await?.then(SweepCursor::start);
-        while let Some(from) = cursor {
-            let found;
-            (found, cursor) = self.find_deadlines(&from, selection).await?;
+        let mut listing = Listing::begin();
+        while self.has_keyspace(DEADLINES) && !listing.is_done() {
+            let found = self.find_deadlines(&mut listing, selection).await?;
             if !found.is_empty() {
                 let deleted: Vec<_> = found.iter().map(|(_, key)| (&**key, None)).collect();
                 let mut tally = Tally::default();

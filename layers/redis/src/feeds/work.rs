@@ -9,7 +9,7 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 use super::listing::Unlisted;
 use super::parts::{HELD_TIME, PRUNING_PERIOD};
 use crate::concurrency::Boxed;
-use crate::concurrency::pace::before;
+use crate::concurrency::pace::{before, give_way};
 use crate::store::Store;
 
 /// The relay lets records gather for so long once it has caught up, because a step costs as much as
@@ -34,6 +34,8 @@ impl Store {
         let timer = &self.env().timer;
         let journal = &self.recording().journal;
         loop {
+            // The relays of many stores share a thread.
+            give_way().await;
             let has_records = journal.has_settled();
             let seen = (self.readers(), journal.pending());
             let stepped = match may_write() {

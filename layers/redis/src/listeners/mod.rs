@@ -3,6 +3,7 @@
 
 pub mod events;
 pub mod follow;
+pub(crate) mod notice;
 pub(crate) mod readers;
 pub(crate) mod sharding;
 pub mod waiters;

@@ -10,6 +10,7 @@ use ferrokit_engine::KeyspaceId;
 use ferrokit_protocol::refusal::Refusal;
 
 use super::sharding::Sharding;
+use crate::callbacks::Capturer;
 use crate::concurrency::reservation::Selection;
 use crate::layout::changes::{Changes, Op, Subject};
 use crate::layout::feeds::Feed;
@@ -32,8 +33,8 @@ pub trait Tap: Send + Sync {
 pub(crate) struct Readers {
     pub(crate) feeds: Vec<OpenFeed>,
     pub(crate) tap: Option<Arc<dyn Tap>>,
-    /// It has a type of a later room.
-    pub(crate) replicator: Option<Arc<dyn Any + Send + Sync>>,
+
+    pub(crate) replicator: Option<Arc<dyn Capturer>>,
     /// Why the feeds are not known. No key may be written then, because a feed could miss it.
     pub(crate) failure: Option<Refusal>,
     pub(crate) sharding: Option<Arc<dyn Sharding>>,

@@ -16,6 +16,7 @@ use ferrokit_protocol::refusal::Result;
 
 use crate::concurrency::pace::note_work;
 use crate::listeners::events::{ClientId, Event, EventClass};
+use crate::listeners::notice::{Holds, Notice};
 use crate::store::Store;
 pub use crate::store::expiry::ExpiryFigures;
 use crate::store::expiry::{DueKey, Round};
@@ -157,7 +158,7 @@ impl Store {
                 None => {
                     self.expiry_schedule().count_expired();
                     self.tell_event(EXPIRED, keyspace, &key);
-                    self.tell_modified(keyspace, &key, ClientId::default());
+                    self.tell(keyspace, &key, Notice::of_store(Holds::Builtin));
                 }
                 // The deadlines of two concurrent writers may be recorded in reverse order.
                 Some(Some(later)) => self.meet_deadline(keyspace, &key, later).await?,

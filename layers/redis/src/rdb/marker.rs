@@ -7,11 +7,10 @@
 //! | `loading` | from before the first write of a load until after its last one |
 //! | `used` | once a load has finished, or the store was found with data beside a file |
 
-use ferrokit_engine::{
-    Durability, Entry, KeyspaceId, KvEngineExt, ReadOptions, SweepCursor, WriteOptions,
-};
+use ferrokit_engine::{Durability, KeyspaceId, KvEngineExt, WriteOptions};
 use ferrokit_protocol::refusal::{Result, unless_damaged};
 
+use crate::db::Listing;
 use crate::layout::keyspaces::{DATABASES, METADATA, PAGES};
 use crate::listeners::events::ClientId;
 use crate::replica::POSITION_KEY;
@@ -20,7 +19,6 @@ use crate::write_path::{Tally, Write};
 
 const LOADING: &[u8] = b"loading";
 const USED: &[u8] = b"used";
-const SWEPT_AT_ONCE: usize = 1024;
 
 /// Marks the store durably as being loaded, and then removes all its keys and libraries. No command
 /// may use the store until [`finish_load`] or [`discard_unfinished_load`].
@@ -121,18 +119,8 @@ pub(super) fn databases(store: &Store) -> impl Iterator<Item = KeyspaceId> {
 }
 
 async fn has_keys(store: &Store, keyspace: KeyspaceId) -> Result<bool> {
-    if is_surely_empty(store, keyspace).await? {
-        return Ok(false);
-    }
-    let engine = store.engine();
-    let mut next = Some(SweepCursor::start());
-    let mut is_found = false;
-    while let Some(cursor) = next.filter(|_| !is_found) {
-        let mut note = |_: &[u8], _: Entry<'_>| is_found = true;
-        let options = ReadOptions::APPLIED;
-        next = engine.sweep_keys(keyspace, &cursor, SWEPT_AT_ONCE, &options, &mut note).await?.next;
-    }
-    Ok(is_found)
+    Ok(!is_surely_empty(store, keyspace).await?
+        && Listing::finds_any(&**store.engine(), keyspace).await?)
 }
 
 async fn clear(store: &Store) -> Result<()> {

@@ -18,6 +18,7 @@ use crate::layout::keyspaces::{METADATA, OWNERS, is_database, partition_of};
 use crate::layout::pages::id_of;
 use crate::layout::records::RECORDS_KEY;
 use crate::listeners::events::ClientId;
+use crate::listeners::notice::{Holds, Notice};
 use crate::store::Store;
 use crate::store::pages_among;
 use crate::write_path::{MARKER, Tally};
@@ -89,8 +90,7 @@ impl<'a> Share<'a> {
         }
         store.note_expiries(&self.deltas);
         for name in claim.keys() {
-            store.followers().note_value(name.keyspace, &name.key, None);
-            store.tell_edited(name.keyspace, &name.key, ClientId::default());
+            store.tell(name.keyspace, &name.key, Notice::of_store(Holds::Unknown).of_edit());
         }
         if self.deltas.iter().any(|it| it.key() == Some((METADATA, RECORDS_KEY))) {
             store.note_changed_records();

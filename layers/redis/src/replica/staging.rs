@@ -14,21 +14,18 @@
 
 use std::sync::Arc;
 
-use ferrokit_engine::{
-    Change, Delta, Durability, Entry, Error, ErrorKind, KeyspaceId, ReadOptions, Result,
-    SweepCursor, shrinking,
-};
+use ferrokit_engine::{Change, Delta, Durability, Error, ErrorKind, KeyspaceId, Result, shrinking};
 
 use super::records::{record_delta, replicated_keyspaces};
 use super::twins::Twins;
 use crate::concurrency::claims::Claimed;
+use crate::db::Listing;
 use crate::layout::keyspaces::{REPLICATION, SPOOL, TWINS, is_database, locate, twin_of};
 use crate::store::Store;
 use crate::write_path::{EXCHANGE_KEY, MARKER};
 
 const STAGING_KEY: &[u8] = b"staging";
 const OPERATION: &str = "replication";
-const SWEPT_AT_ONCE: usize = 64;
 
 impl Store {
     /// Returns an empty replica in the same engine, which no client sees. The caller is the
@@ -141,17 +138,7 @@ impl Store {
     async fn has_entries(&self, keyspace: KeyspaceId) -> Result<bool> {
         let engine = self.own_engine();
         let len = engine.keyspace_len(keyspace).await?;
-        let mut is_found = len.entries > 0;
-        let mut next = (!len.exact).then(SweepCursor::start);
-        while let Some(cursor) = next.filter(|_| !is_found) {
-            let mut note = |_: &[u8], _: Entry<'_>| is_found = true;
-            let options = ReadOptions::APPLIED;
-            next = engine
-                .sweep_keys(keyspace, &cursor, SWEPT_AT_ONCE, &options, &mut note)
-                .await?
-                .next;
-        }
-        Ok(is_found)
+        Ok(len.entries > 0 || Listing::finds_any(&**engine, keyspace).await?)
     }
 }
 

@@ -115,8 +115,8 @@ impl Store {
             }
         }
         membership.writer.store(replicator.as_ref().map_or(0, |it| it.writer()), Ordering::SeqCst);
-        let capturer = replicator.map(|it| Box::new(it) as Box<dyn Capturer>);
-        self.change_readers(|readers| readers.replicator = capturer.map(|it| Arc::new(it) as _));
+
+        self.change_readers(|readers| readers.replicator = replicator.map(|it| Arc::new(it) as _));
         match self.recording().lookups.get() {
             _ if self.is_replica() => Ok(()),
             Some(_) => self.load_membership().await,

@@ -4,46 +4,19 @@ use std::any::Any;
 use std::sync::Arc;
 
 use super::Store;
+use crate::callbacks::{Participant, TypeRegistry};
 
 /// What was registered before the store began to serve.
 #[derive(Default, Clone)]
 pub(super) struct Extensions {
-    types: Slot,
-    participants: Slot,
+    types: TypeRegistry,
+    participants: Vec<Arc<dyn Participant>>,
     attached: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
 impl Extensions {
     pub(super) fn without_hooks(&self) -> Self {
-        Self { participants: Slot::default(), ..self.clone() }
-    }
-}
-
-/// Holds a registry for the later room that defines its type. Unlike attached state, it is found
-/// without a search.
-#[derive(Default, Clone)]
-pub(crate) struct Slot(Option<Arc<dyn Any + Send + Sync>>);
-
-impl Slot {
-    #[inline]
-    pub(crate) fn is_filled(&self) -> bool {
-        self.0.is_some()
-    }
-
-    #[inline]
-    pub(crate) fn get<T: Any>(&self) -> Option<&T> {
-        self.0.as_deref()?.downcast_ref()
-    }
-
-    /// Changes a copy of the registry, because another store may share the original.
-    pub(crate) fn change<T: Any + Send + Sync + Clone + Default, R>(
-        &mut self,
-        change: impl FnOnce(&mut T) -> R,
-    ) -> R {
-        let mut registry = self.get::<T>().cloned().unwrap_or_default();
-        let outcome = change(&mut registry);
-        self.0 = Some(Arc::new(registry));
-        outcome
+        Self { participants: Vec::new(), ..self.clone() }
     }
 }
 
@@ -59,20 +32,20 @@ impl Store {
     }
 
     #[inline]
-    pub(crate) fn types_slot(&self) -> &Slot {
+    pub(crate) fn types(&self) -> &TypeRegistry {
         &self.extensions.types
     }
 
     #[inline]
-    pub(crate) fn participants_slot(&self) -> &Slot {
+    pub(crate) fn participants(&self) -> &[Arc<dyn Participant>] {
         &self.extensions.participants
     }
 
-    pub(crate) fn types_slot_mut(&mut self) -> &mut Slot {
+    pub(crate) fn types_mut(&mut self) -> &mut TypeRegistry {
         &mut self.extensions.types
     }
 
-    pub(crate) fn participants_slot_mut(&mut self) -> &mut Slot {
-        &mut self.extensions.participants
+    pub(crate) fn add_participant(&mut self, participant: Arc<dyn Participant>) {
+        self.extensions.participants.push(participant);
     }
 }

@@ -11,6 +11,7 @@ use super::Store;
 use crate::layout::type_name::TypeName;
 use crate::listeners::events::{ClientId, Event, Interest, Observer, Subkeys};
 use crate::listeners::follow::{Follower, Followers, Queue};
+use crate::listeners::notice::Notice;
 use crate::listeners::waiters::Waiters;
 
 /// All parties that learn of a write after it has taken effect.
@@ -97,42 +98,23 @@ impl Store {
         fields.into_iter().map(Box::from).collect()
     }
 
-    /// Tells the reclaimer, the waiters and the observer of a write that has ended.
+    /// Tells all listeners of a write that has ended.
     #[inline]
-    pub(crate) fn tell_modified(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
-        self.reclaimer().note_write(key);
-        self.tell_edited(keyspace, key, client);
+    pub(crate) fn tell(&self, keyspace: KeyspaceId, key: &[u8], notice: Notice) {
+        self.listeners.followers.note_value(keyspace, key, notice.holds);
+        if !notice.is_edit {
+            self.reclaimer().note_write(key);
+        }
+        if notice.wakes {
+            self.listeners.waiters.signal(keyspace, key, notice.client);
+        }
+        self.listeners.followers.note(keyspace, key);
+        self.tell_observer(keyspace, key, notice.client);
     }
 
-    /// Like [`tell_modified`](Self::tell_modified), for a write that has set no new expiry and has
-    /// named any pages that it made orphans.
-    #[inline]
-    pub(crate) fn tell_edited(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
-        self.listeners.waiters.signal(keyspace, key, client);
-        self.tell_observer(keyspace, key, client);
-    }
-
-    /// Like [`tell_modified`](Self::tell_modified), for a write that can serve no waiter.
-    pub(crate) fn tell_modified_without_waking(
-        &self,
-        keyspace: KeyspaceId,
-        key: &[u8],
-        client: ClientId,
-    ) {
-        self.reclaimer().note_write(key);
-        self.tell_observer(keyspace, key, client);
-    }
-
-    /// Like [`tell_edited`](Self::tell_edited), for a write that can serve no waiter.
+    /// Like [`tell`](Self::tell), for a write that concerns only the observer.
     #[inline]
     pub(crate) fn tell_observer(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
-        self.listeners.followers.note(keyspace, key);
-        self.tell_observer_only(keyspace, key, client);
-    }
-
-    /// Like [`tell_observer`](Self::tell_observer), for a write that concerns no follower.
-    #[inline]
-    pub(crate) fn tell_observer_only(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
         if self.interest().includes(Interest::MODIFICATIONS)
             && let Some(observer) = self.listeners.observer.get()
         {

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use ferrokit_engine::{
     Change, CommitTicket, Delta, Entry, Error, PartitionId, Partitions, ReadOptions, Result,
-    SweepCursor, WriteOptions, shrinking,
+    WriteOptions, shrinking,
 };
 
+use crate::db::Listing;
 use crate::layout::keyspaces::TENANTS;
 use crate::store::Store;
 
@@ -29,19 +30,16 @@ impl Store {
     /// # Errors
     /// The engine's errors.
     pub async fn tenant_records(&self) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
-        let engine = self.own_engine();
         let mut records = BTreeMap::new();
         if !self.has_keyspace(TENANTS) {
             return Ok(records);
         }
-        let len = engine.keyspace_len(TENANTS).await?;
-        let mut next = (len.entries > 0 || !len.exact).then(SweepCursor::start);
-        while let Some(cursor) = next {
+        let mut listing = Listing::begin();
+        while !listing.is_done() {
             let mut add = |key: &[u8], entry: Entry<'_>| {
                 records.insert(key.to_vec(), entry.value.to_vec());
             };
-            let options = ReadOptions::APPLIED;
-            next = engine.sweep(TENANTS, &cursor, SWEPT_AT_ONCE, &options, &mut add).await?.next;
+            listing.next_entries(self, TENANTS, SWEPT_AT_ONCE, &mut add).await?;
         }
         Ok(records)
     }

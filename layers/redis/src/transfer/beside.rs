@@ -4,14 +4,13 @@
 use std::collections::HashSet;
 
 use ferrokit_engine::deltas::encode_delta;
-use ferrokit_engine::{
-    Change, Delta, Entry, KeyspaceId, ReadOptions, SweepCursor, WriteBatch, shrinking,
-};
+use ferrokit_engine::{Change, Delta, Entry, KeyspaceId, ReadOptions, WriteBatch, shrinking};
 use ferrokit_protocol::refusal::Result;
 
 use super::{CHUNK_BYTES, DATABASE};
 use crate::concurrency::pace::give_way;
 use crate::concurrency::reservation::Selection;
+use crate::db::Listing;
 use crate::layout::keyspaces::{POSITIONS, SHADOWS, split_side_key};
 use crate::store::Store;
 use crate::write_path::transaction::{KeySet, Transaction};
@@ -27,29 +26,28 @@ pub(super) fn is_selected(name: &[u8], selection: &Selection) -> bool {
 
 /// Finds the entries of the selected keys.
 #[derive(Default)]
-struct Sweep(Vec<(KeyspaceId, SweepCursor)>);
+struct Sweep(Vec<(KeyspaceId, Listing)>);
 
 impl Sweep {
     async fn begin(store: &Store) -> Result<Self> {
-        let mut cursors = Vec::new();
+        let mut listings = Vec::new();
         for keyspace in [POSITIONS, SHADOWS] {
             if store.may_have_entries(keyspace).await? {
-                cursors.push((keyspace, SweepCursor::start()));
+                listings.push((keyspace, Listing::begin()));
             }
         }
-        Ok(Self(cursors))
+        Ok(Self(listings))
     }
 
     /// Returns `None` at the end.
     async fn next(&mut self, store: &Store, selection: &Selection) -> Result<Option<Vec<Name>>> {
-        let Some((keyspace, cursor)) = self.0.pop() else { return Ok(None) };
+        let Some(&mut (keyspace, ref mut listing)) = self.0.last_mut() else { return Ok(None) };
         let mut names = Vec::new();
         let mut visit = |name: &[u8], _: Entry<'_>| {
             names.extend(is_selected(name, selection).then(|| (keyspace, name.into())));
         };
-        let options = &ReadOptions::APPLIED;
-        let swept = store.engine().sweep_keys(keyspace, &cursor, READ_AT_ONCE, options, &mut visit);
-        self.0.extend(swept.await?.next.map(|next| (keyspace, next)));
+        listing.next_keys(store, keyspace, READ_AT_ONCE, &mut visit).await?;
+        self.0.pop_if(|(_, listing)| listing.is_done());
         Ok(Some(names))
     }
 }

@@ -6,10 +6,11 @@
 use std::collections::{HashMap, HashSet};
 
 use ferrokit_engine::deltas::encode_delta;
-use ferrokit_engine::{Change, Delta, SweepCursor};
+use ferrokit_engine::{Change, Delta};
 use ferrokit_protocol::refusal::Result;
 
 use crate::concurrency::reservation::Selection;
+use crate::db::Listing;
 use crate::feeds::key_of_deadline;
 use crate::layout::keyspaces::DEADLINES;
 use crate::store::Store;
@@ -20,7 +21,7 @@ type Key = Box<[u8]>;
 
 #[derive(Default)]
 pub(super) struct DeadlineExport {
-    cursor: Option<SweepCursor>,
+    listing: Listing,
     /// The keys whose deadlines this round has yet to read.
     unread: Vec<Key>,
     changed: HashSet<Key>,
@@ -30,7 +31,7 @@ pub(super) struct DeadlineExport {
 
 impl DeadlineExport {
     pub(super) fn begin_sweep(&mut self) {
-        self.cursor = Some(SweepCursor::start());
+        self.listing = Listing::begin();
     }
 
     /// Has the next round read all that it has met.
@@ -39,7 +40,7 @@ impl DeadlineExport {
     }
 
     pub(super) fn is_done(&self) -> bool {
-        self.cursor.is_none() && self.unread.is_empty()
+        self.listing.is_done() && self.unread.is_empty()
     }
 
     /// Follows a delta of [`DEADLINES`]. Returns its key, if that moves.
@@ -65,12 +66,8 @@ impl DeadlineExport {
         selection: &Selection,
         chunk: &mut Vec<u8>,
     ) -> Result<()> {
-        if self.unread.is_empty()
-            && let Some(cursor) = self.cursor.take()
-        {
-            let (found, next) = store.find_deadlines(&cursor, selection).await?;
-            self.cursor = next;
-            for (name, key) in found {
+        if self.unread.is_empty() {
+            for (name, key) in store.find_deadlines(&mut self.listing, selection).await? {
                 self.unread.push(key.clone());
                 self.known.insert(name, key);
             }

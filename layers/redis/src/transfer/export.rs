@@ -4,9 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use ferrokit_engine::deltas::{encode_batch_end, encode_delta};
-use ferrokit_engine::{
-    Change, ChangePosition, Delta, Entry, KeyspaceId, PartitionId, ReadOptions, SweepCursor,
-};
+use ferrokit_engine::{Change, ChangePosition, Delta, Entry, KeyspaceId, PartitionId, ReadOptions};
 use ferrokit_primitives::sort;
 use ferrokit_protocol::refusal::{Refusal, Result};
 
@@ -16,6 +14,7 @@ use super::feed::VisibleFeed;
 use super::partitions::{PartitionExports, Portion};
 use super::{CHUNK_BYTES, DATABASE, PAYLOADS};
 use crate::concurrency::reservation::{Reservation, Selection};
+use crate::db::Listing;
 use crate::feeds::Frozen;
 use crate::layout::feeds::FEEDS_KEY;
 use crate::layout::header::{CollectionId, Header};
@@ -79,7 +78,7 @@ pub(super) struct Rounds {
 /// What is to be read, and what has been read of it.
 #[derive(Default)]
 struct Round {
-    cursor: Option<SweepCursor>,
+    listing: Listing,
     keys: Vec<Key>,
     hooked_keys: Vec<Key>,
     /// The last is read first. So pages are stored in rising order, which leaves no gap in a crash.
@@ -120,7 +119,7 @@ impl Export {
 
     /// Replaces the sweep by all selected keys that there were at some moment after the beginning.
     pub fn skip_sweep(&mut self, keys: Vec<Box<[u8]>>) {
-        self.own.round.cursor = None;
+        self.own.round.listing = Listing::default();
         self.own.round.keys = keys;
     }
 
@@ -242,10 +241,7 @@ impl Export {
 
 impl Rounds {
     pub(super) fn sweeping() -> Self {
-        Self {
-            round: Round { cursor: Some(SweepCursor::start()), ..Round::default() },
-            ..Self::default()
-        }
+        Self { round: Round { listing: Listing::begin(), ..Round::default() }, ..Self::default() }
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -311,8 +307,8 @@ pub struct StillExport {
 impl StillExport {
     /// `hooked` says which keys the other store has [hooks](Store::is_hooked) for.
     pub fn new(selection: Selection, hooked: Selection) -> Self {
-        let cursor = Some(SweepCursor::start());
-        Self { selection, round: Round { cursor, hooked: Some(hooked), ..Round::default() } }
+        let listing = Listing::begin();
+        Self { selection, round: Round { listing, hooked: Some(hooked), ..Round::default() } }
     }
 
     /// The next chunk, which may be empty. `None` at the end.
@@ -347,7 +343,7 @@ fn metadata_chunk(key: &[u8], value: &[u8]) -> Vec<u8> {
 
 impl Round {
     fn is_done(&self) -> bool {
-        self.cursor.is_none()
+        self.listing.is_done()
             && self.new_collections.is_empty()
             && self.deadlines.is_done()
             && self.beside.is_done()
@@ -394,17 +390,15 @@ impl Round {
     }
 
     async fn sweep(&mut self, store: &Store, selection: Selection) -> Result<()> {
-        let cursor = self.cursor.take().unwrap_or_default();
+        let mut listing = self.listing.clone();
         let mut visit = |key: &[u8], entry: Entry<'_>| match entry.value {
-            _ if !selection(key) || key == MARKER => {}
+            _ if !selection(key) => {}
             // A value that would take time to read is lent as empty.
             [] => self.keys.push(key.into()),
             _ => self.add_head(store, key, entry),
         };
-        let engine = store.engine();
-        let swept =
-            engine.sweep_keys(DATABASE, &cursor, READ_ENTRIES, &ReadOptions::APPLIED, &mut visit);
-        self.cursor = swept.await?.next;
+        listing.next_keys(store, DATABASE, READ_ENTRIES, &mut visit).await?;
+        self.listing = listing;
         Ok(())
     }
 

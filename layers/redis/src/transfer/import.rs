@@ -19,6 +19,7 @@ use crate::layout::paged_strings::{HAS_PAGED_STRINGS, StringHead};
 use crate::layout::pages::{HAS_FIELD_EXPIRIES, HAS_PAGED, id_of};
 use crate::layout::records::{self, RECORDS_KEY};
 use crate::listeners::events::ClientId;
+use crate::listeners::notice::Holds;
 use crate::store::Store;
 use crate::write_path::{Tally, Write};
 
@@ -263,7 +264,7 @@ async fn write<'a>(store: &'a Store, write: Write<'a>, tally: &mut Tally) -> Res
     tally.join(store.commit(write, &options).await?.ticket);
     if let Some((keyspace, key)) = changed {
         store.followers().note(keyspace, key);
-        store.followers().note_value(keyspace, key, None);
+        store.followers().note_value(keyspace, key, Holds::Unknown);
     }
     Ok(())
 }

@@ -1,18 +1,18 @@
 //! The write path: how a write reaches the engine.
 //!
-//! A command decides what to write under the lock of its keys, and describes that as a [`Write`]:
+//! A command decides what to write under the lock of its keys. That takes one of three ways:
 //!
-//! | command | its write | made in |
+//! | way | for | ends in |
 //! |---|---|---|
-//! | on one string, or on the head of a collection | one put, delete, update or edit | `db/write.rs` |
-//! | on a long string | its page, then its head | `db/paged.rs` |
-//! | on a collection with pages | one batch of splices | `collection/commit.rs` |
-//! | in a transaction, or on a key that a [`Participant`] covers or whose changes are [recorded](recording) | one batch of the whole [`Overlay`] | `overlay/commit.rs` |
+//! | one key | a string, its page, or the head of a collection | `Store::commit` |
+//! | a batch | plain puts, the pages of a collection, the [`Overlay`] of a transaction | `Store::commit_batch` |
+//! | an [optimistic transaction](optimistic) | the library | the engine, which owns it |
 //!
-//! The first three are shortcuts of the last, and `Store::needs_overlay` alone turns them off for a
-//! key. Only `write.rs` calls the write methods of the engine; a test checks that. An
-//! [optimistic transaction](optimistic) commits elsewhere, because the engine owns it.
+//! The first way has no room for a [record](recording) or for the writes of a [`Participant`].
+//! `Store::needs_overlay` alone closes it for a key. Only `write.rs` calls the write methods of the
+//! engine; a test checks that.
 
+mod batch;
 mod conditions;
 mod exchange;
 pub mod optimistic;
@@ -23,6 +23,7 @@ mod tally;
 pub mod transaction;
 mod write;
 
+pub(crate) use self::batch::Batch;
 pub use self::conditions::{Condition, ExpireConditions, Expiry};
 pub(crate) use self::exchange::EXCHANGE_KEY;
 pub use self::overlay::WriteStamp;

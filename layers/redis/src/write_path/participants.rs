@@ -1,9 +1,7 @@
 //! [`Participant`]: adds its own writes to the commits of certain keys.
 //!
-//! A [`CommitHook`](crate::commit::CommitHook) is one. Without any, a write tests one pointer of the
+//! A [`CommitHook`](crate::commit::CommitHook) is one. Without any, a write tests one length of the
 //! store and runs no other code of this module.
-
-use std::sync::Arc;
 
 use ferrokit_engine::KeyspaceId;
 
@@ -30,12 +28,10 @@ pub(crate) trait Participant: Send + Sync {
     ) -> Boxed<'a, bool>;
 }
 
-type Participants = Vec<Arc<dyn Participant>>;
-
 impl Store {
     #[inline]
     pub(crate) fn has_participants(&self) -> bool {
-        self.participants_slot().is_filled()
+        !self.participants().is_empty()
     }
 
     /// Whether the write of a key must go through an overlay. Every write that would go straight
@@ -60,10 +56,6 @@ impl Store {
         self.has_participants() && self.participants().iter().any(|it| it.keyspace() == keyspace)
     }
 
-    pub(crate) fn add_participant(&mut self, participant: Arc<dyn Participant>) {
-        self.participants_slot_mut().change(|all: &mut Participants| all.push(participant));
-    }
-
     /// Shows a commit to all participants, and returns whether it concerns any.
     #[cold]
     pub(super) fn prepare_participants<'a>(
@@ -84,9 +76,5 @@ impl Store {
     #[inline(never)]
     fn is_covered(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
         is_database(keyspace) && self.participants().iter().any(|it| it.covers(keyspace, key))
-    }
-
-    fn participants(&self) -> &Participants {
-        self.participants_slot().get().expect("the caller has checked that there are participants")
     }
 }

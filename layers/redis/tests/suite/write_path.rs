@@ -40,3 +40,27 @@ fn no_data_type_locks_or_commits_by_itself() {
         }
     }
 }
+
+/// A data type describes what it does, and the write path decides who needs that. The exceptions answer
+/// differently for a shared key, because regions could not merge what Redis does.
+#[test]
+fn no_data_type_asks_for_the_readers_of_its_key() {
+    let questions = [
+        "is_described(",
+        "is_recording(",
+        "wants_old_values(",
+        "is_shared(",
+        "has_shared_",
+        ".shares(",
+    ];
+    let exceptions = ["datatypes/streams", "datatypes/hyperloglogs.rs"];
+    let mut sources = sources();
+    sources.retain(|it| {
+        it.path.starts_with("datatypes") && !exceptions.iter().any(|path| it.path.starts_with(path))
+    });
+    for source in sources {
+        for question in questions {
+            assert!(!source.code.contains(question), "{:?} asks {question}", source.path);
+        }
+    }
+}

@@ -1,8 +1,9 @@
 //! [`Sweep`]: finds the keys that have a shadow, and then those that have a value.
 
 use ferrokit_engine::{Entry, KeyspaceId, SweepCursor};
+use ferrokit_redis::db::Listing;
 use ferrokit_redis::store::DATABASES;
-use ferrokit_redis::{ClientId, Result, Store, Tally};
+use ferrokit_redis::{Result, Store};
 
 use crate::crdt::Bytes;
 use crate::keys::KeyFilter;
@@ -96,10 +97,10 @@ impl Sweep {
         let next = match self.database {
             None => shadows::sweep(store, &self.cursor, entries, &mut keep).await?,
             Some(database) if scope.has_database(database) => {
-                let mut tally = Tally::default();
-                let mut db = store.db(database, ClientId::default(), &mut tally);
+                let mut listing = Listing::resume(self.cursor.clone());
                 let mut keep = |key: &[u8], _: Entry<'_>| keep(database, key);
-                db.sweep_keys(&self.cursor, entries, &mut keep).await?.next
+                listing.next_keys(store, database, entries, &mut keep).await?;
+                listing.cursor().cloned()
             }
             Some(_) => None,
         };

@@ -16,7 +16,8 @@ mod shadow;
 #[cfg(test)]
 mod tests;
 
-use ferrokit_engine::{Entry, Error, ErrorKind, KeyspaceId, ReadOptions, SweepCursor};
+use ferrokit_engine::{Entry, Error, ErrorKind, KeyspaceId, SweepCursor};
+use ferrokit_redis::db::Listing;
 use ferrokit_redis::keyspaces::{SHADOWS, side_key, split_side_key};
 use ferrokit_redis::{Refusal, Result, Store};
 use smallvec::SmallVec;
@@ -43,8 +44,9 @@ pub async fn sweep(
             visit(database, key);
         }
     };
-    let options = &ReadOptions::APPLIED;
-    Ok(store.engine().sweep_keys(SHADOWS, cursor, budget, options, &mut visit_root).await?.next)
+    let mut listing = Listing::resume(cursor.clone());
+    listing.next_keys(store, SHADOWS, budget, &mut visit_root).await?;
+    Ok(listing.cursor().cloned())
 }
 
 /// The number of roots and buckets, as exactly as the engine knows it.

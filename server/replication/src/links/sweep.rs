@@ -8,10 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
 use ferrokit_engine::deltas::{encode_batch_end, encode_delta, whole_values};
-use ferrokit_engine::{
-    Change, ChangePosition, Changes, Delta, DeltaFeed, Entry, ErrorKind, KeyspaceId, ReadOptions,
-    SweepCursor,
-};
+use ferrokit_engine::{Change, ChangePosition, Changes, Delta, DeltaFeed, Entry, KeyspaceId};
+use ferrokit_redis::db::Listing;
 use ferrokit_redis::replica::is_shared;
 
 use super::fault::Result;
@@ -29,7 +27,7 @@ const ENTRIES_MAX: usize = 4096;
 struct Contents {
     /// The name under which the replica stores them. It replays the swaps later.
     first_name: KeyspaceId,
-    cursor: SweepCursor,
+    listing: Listing,
 }
 
 /// The contents that are neither sent nor cleared yet.
@@ -66,13 +64,21 @@ pub(super) async fn send_all(
         let name = *first.key();
         entries.clear();
         entries.shrink_to(4 * MESSAGE_BYTES);
-        let next = step(outlet, name, first.get(), budget, &mut entries).await?;
+        let keyspace = first.get().first_name;
+        let mut listing = first.get().listing.clone();
+        let mut encode = |key: &[u8], Entry { value, expire_at, .. }: Entry<'_>| {
+            encode_delta(
+                &mut entries,
+                &Delta::Change(Change::Put { keyspace, key, value, expire_at }),
+            );
+        };
+        listing.next_entries(outlet.services.store(), name, budget, &mut encode).await?;
         let rearrangements = outlet.catch_up(&mut *feed).await?;
         // Otherwise the step may have read other contents.
         if !rearrangements.iter().any(|it| it.touches(name)) {
-            match next {
-                Some(cursor) => first.get_mut().cursor = cursor,
-                None => _ = first.remove(),
+            match listing.is_done() {
+                true => _ = first.remove(),
+                false => first.get_mut().listing = listing,
             }
             encode_batch_end(&mut entries, ChangePosition::default());
             outlet.send(FromPrimary::Entries(&entries)).await?;
@@ -95,35 +101,6 @@ async fn make_visible(outlet: &Outlet<'_>) -> Result<()> {
     Ok(services.replication.stream.open(services.store()).await.map(drop)?)
 }
 
-/// Encodes the next entries. Returns the cursor after them.
-async fn step(
-    outlet: &Outlet<'_>,
-    name: KeyspaceId,
-    contents: &Contents,
-    budget: usize,
-    entries: &mut Vec<u8>,
-) -> Result<Option<SweepCursor>> {
-    let engine = outlet.services.store().own_engine();
-    let cursor = &contents.cursor;
-    // On a hashed engine even the sweep of an empty keyspace visits the whole index.
-    let len = engine.keyspace_len(name).await?;
-    if len.exact && len.entries == 0 {
-        return Ok(None);
-    }
-    let keyspace = contents.first_name;
-    let mut encode = |key: &[u8], Entry { value, expire_at, .. }: Entry<'_>| {
-        encode_delta(entries, &Delta::Change(Change::Put { keyspace, key, value, expire_at }));
-    };
-    match engine.sweep(name, cursor, budget, &ReadOptions::APPLIED, &mut encode).await {
-        Ok(swept) => Ok(swept.next),
-        // An engine need not take a cursor from before a swap or a clear.
-        Err(error) if error.kind() == ErrorKind::InvalidArgument && !cursor.is_start() => {
-            Ok(Some(SweepCursor::start()))
-        }
-        Err(error) => Err(error.into()),
-    }
-}
-
 impl Rearrangement {
     fn touches(&self, keyspace: KeyspaceId) -> bool {
         match *self {
@@ -136,7 +113,7 @@ impl Rearrangement {
 impl Unsent {
     fn add(&mut self, name: KeyspaceId) {
         if is_shared(name) && self.known.insert(name) {
-            self.contents.insert(name, Contents { first_name: name, cursor: SweepCursor::start() });
+            self.contents.insert(name, Contents { first_name: name, listing: Listing::begin() });
         }
     }
 

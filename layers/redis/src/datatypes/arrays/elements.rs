@@ -25,9 +25,9 @@ pub(crate) fn cursor(array: &Collection<'_>) -> Result<u64> {
 }
 
 pub(crate) fn set_cursor(array: &mut Collection<'_>, cursor: u64) {
-    if array.is_described() {
-        array.describe_command("arseek", &[Item::Argument(cursor.to_string().as_bytes())]);
-    }
+    array.describe_with(|out| {
+        out.add_alone("arseek", &[Item::Argument(cursor.to_string().as_bytes())])
+    });
     let bytes = cursor.to_le_bytes();
     array.set_note(STATE, if cursor == 0 { &[] } else { &bytes });
 }
@@ -67,17 +67,13 @@ pub(super) async fn get<'a>(array: &'a mut Collection<'_>, index: u64) -> Result
 
 /// Returns whether the index had no element.
 pub(super) async fn put(array: &mut Collection<'_>, index: u64, value: &[u8]) -> Result<bool> {
-    if array.is_described() {
-        describe(array, index, Some(value)).await?;
-    }
+    array.describe_by_reading(|array| describe(array, index, Some(value))).await?;
     TREE.put(array, &index.to_be_bytes(), value).await
 }
 
 /// Returns whether the index had an element.
 pub(super) async fn remove(array: &mut Collection<'_>, index: u64) -> Result<bool> {
-    if array.is_described() {
-        describe(array, index, None).await?;
-    }
+    array.describe_by_reading(|array| describe(array, index, None)).await?;
     TREE.remove(array, &index.to_be_bytes()).await
 }
 
@@ -89,10 +85,7 @@ fn describe<'a>(
     value: Option<&'a [u8]>,
 ) -> Boxed<'a, ()> {
     Box::pin(async move {
-        let mut old = None;
-        if value.is_none() || array.wants_old_values() {
-            old = get(array, index).await?.map(<[u8]>::to_vec);
-        }
+        let old = get(array, index).await?.map(<[u8]>::to_vec);
         let index = index.to_string();
         let named_old = (index.as_bytes(), old.as_deref());
         match value {
@@ -115,12 +108,11 @@ pub(super) async fn remove_range(
 ) -> Result<usize> {
     let ranks = ranks(array, indexes.clone()).await?;
     let removed = ranks.len();
-    if removed > 0 && array.is_described() {
-        let bounds = [indexes.start(), indexes.end()].map(u64::to_string);
-        array.describe_command(
-            "ardelrange",
-            &bounds.each_ref().map(|it| Item::Argument(it.as_bytes())),
-        );
+    if removed > 0 {
+        array.describe_with(|out| {
+            let bounds = [indexes.start(), indexes.end()].map(u64::to_string);
+            out.add_alone("ardelrange", &bounds.each_ref().map(|it| Item::Argument(it.as_bytes())));
+        });
     }
     array.describe_nothing();
     TREE.remove_range(array, ranks).await?;

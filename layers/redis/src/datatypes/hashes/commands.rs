@@ -447,13 +447,10 @@ async fn update<T: AsRef<[u8]> + Send + Sync>(
         };
         return Box::pin(expiring).await;
     }
-    let is_shared = hash.is_shared();
+
     let old = FIELDS.get(hash, field).await?;
     let value = compute(old)?;
-    if is_shared {
-        let old = old.map(<[u8]>::to_vec);
-        describe_increment(hash, amount, old.as_deref())?;
-    }
+    hash.describe_for_merge_by_reading(|hash| describe_increment(hash, field, amount)).await?;
     put_all(hash, &[(field, value.as_ref())]).await?;
     let names = hash.store().subkeys([field]);
     commit(hash, event, names).await?;

@@ -60,7 +60,7 @@ pub(crate) async fn put_all(hash: &mut Collection<'_>, fields: &[(&[u8], &[u8])]
         if store.exceeds(EncodingLimit::HashValue, field.len().max(value.len())) {
             hash.set_encoding(Encoding::Large);
         }
-        let old = if hash.wants_old_values() { old_value(hash, field).await? } else { None };
+        let old = hash.read_old(|hash| old_value(hash, field)).await?;
         added += usize::from(FIELDS.put(hash, field, value).await?);
         hash.describe_element("hset", Item::Put(field, value), (field, old.as_deref()));
         if store.exceeds(EncodingLimit::HashEntries, FIELDS.len(hash).max(fields.len())) {
@@ -79,7 +79,7 @@ async fn remove_field(
     field: &[u8],
     leading: &[Item<'_>],
 ) -> Result<bool> {
-    let old = if hash.wants_old_values() { old_value(hash, field).await? } else { None };
+    let old = hash.read_old(|hash| old_value(hash, field)).await?;
     let existed = FIELDS.remove(hash, field).await?;
     match old {
         Some(old) => {
@@ -98,13 +98,10 @@ fn old_value<'a>(hash: &'a mut Collection<'_>, field: &'a [u8]) -> Boxed<'a, Opt
 
 /// Describes that a field gets an expiry, or loses it.
 fn describe_expiry(hash: &mut Collection<'_>, field: &[u8], expire_at: Option<UnixMillis>) {
-    match expire_at {
-        _ if !hash.is_described() => {}
-        Some(at) => {
-            hash.describe("hpexpireat", &[Item::Argument(&text_of(at))], &[Item::Field(field)])
-        }
-        None => hash.describe("hpersist", &[], &[Item::Field(field)]),
-    }
+    hash.describe_with(|out| match expire_at {
+        Some(at) => out.add("hpexpireat", &[Item::Argument(&text_of(at))], &[Item::Field(field)]),
+        None => out.add("hpersist", &[], &[Item::Field(field)]),
+    });
 }
 
 /// What a command adds to a field.
@@ -115,12 +112,20 @@ enum Amount {
 }
 
 /// Tells the replicator that the next put is an increment.
-fn describe_increment(hash: &mut Collection<'_>, amount: Amount, old: Option<&[u8]>) -> Result<()> {
-    let (arithmetic, text) = match amount {
-        Amount::Integer(delta) => (Arithmetic::Integer, Some(delta.to_string())),
-        Amount::Decimal(delta) => (Arithmetic::Decimal, decimal::add(delta, Number::Fixed(0))),
-    };
-    let amount = text.as_ref().ok_or(Refusal::NOT_FINITE)?.as_bytes();
-    hash.describe("hset", &[], &[Item::Increment(Increment { arithmetic, amount, old })]);
-    Ok(())
+fn describe_increment<'a>(
+    hash: &'a mut Collection<'_>,
+    field: &'a [u8],
+    amount: Amount,
+) -> Boxed<'a, ()> {
+    Box::pin(async move {
+        let old = old_value(hash, field).await?;
+        let old = old.as_deref();
+        let (arithmetic, text) = match amount {
+            Amount::Integer(delta) => (Arithmetic::Integer, Some(delta.to_string())),
+            Amount::Decimal(delta) => (Arithmetic::Decimal, decimal::add(delta, Number::Fixed(0))),
+        };
+        let amount = text.as_ref().ok_or(Refusal::NOT_FINITE)?.as_bytes();
+        hash.describe("hset", &[], &[Item::Increment(Increment { arithmetic, amount, old })]);
+        Ok(())
+    })
 }

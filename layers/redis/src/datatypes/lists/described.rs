@@ -54,13 +54,13 @@ pub(super) fn insert(
     rank: usize,
     element: &[u8],
 ) {
-    if list.is_described() {
+    list.describe_with(|out| {
         let side: &[u8] = if side == End::Front { b"BEFORE" } else { b"AFTER" };
         let index = rank.to_string();
         let index = Item::Note(b"index", index.as_bytes());
         let items = [Item::Argument(side), Item::Argument(pivot), Item::Value(element), index];
-        list.describe_command("linsert", &items);
-    }
+        out.add_alone("linsert", &items);
+    });
 }
 
 /// Follows LREM. No command repeats a search that skips occurrences, so that gives the whole list.
@@ -72,20 +72,21 @@ pub(super) fn remove(
 ) {
     if search.skipped > 0 {
         list.describe_whole();
-    } else if list.is_described() {
+    }
+    list.describe_with(|out| {
         let sign = if search.from == End::Front { "" } else { "-" };
         let count = format!("{sign}{removed}");
-        list.describe_command("lrem", &[Item::Argument(count.as_bytes()), Item::Argument(element)]);
-    }
+        out.add_alone("lrem", &[Item::Argument(count.as_bytes()), Item::Argument(element)]);
+    });
 }
 
 /// Tells the replicator which ascending ranks LREM has removed, from the last to the first.
 pub(super) fn remove_ranks(list: &mut Collection<'_>, ranks: &[usize]) {
-    if list.is_shared() {
+    list.describe_for_merge(|out| {
         for rank in ranks.iter().rev() {
-            list.describe("lrem", &[], &[Item::Hidden(b"index", rank.to_string().as_bytes())]);
+            out.add("lrem", &[], &[Item::Hidden(b"index", rank.to_string().as_bytes())]);
         }
-    }
+    });
 }
 
 /// Describes a command, with the elements of these ranks as the old ones if those are wanted.
@@ -95,23 +96,35 @@ async fn describe(
     items: &[Item<'_>],
     replaced: [Range<usize>; 2],
 ) -> Result<()> {
-    let mut old = Vec::new();
-    let mut omitted = None;
-    if list.wants_old_values() && replaced.iter().map(Range::len).sum::<usize>() > STEP_ELEMENTS_MAX
-    {
-        omitted = Some(Item::Note(b"before_omitted", b"1"));
-    } else if list.wants_old_values() {
-        for mut ranks in replaced {
-            let visited = ranks.clone();
-            let mut keep = |element: Element<'_>| {
-                old.extend(ranks.next().map(|rank| (rank.to_string(), element.value.to_vec())));
-                ControlFlow::Continue(())
-            };
-            Deque::visit(list, visited, End::Front, &mut keep).await?;
-        }
-    }
-    let old = old.iter().map(|(index, element)| Item::Before(index.as_bytes(), element));
+    let Old { elements, is_omitted } =
+        list.read_old(|list| Box::pin(read_old(list, replaced))).await?;
+    let omitted = is_omitted.then_some(Item::BEFORE_OMITTED);
+    let old = elements.iter().map(|(index, element)| Item::Before(index.as_bytes(), element));
     let items: Vec<_> = items.iter().copied().chain(old).chain(omitted).collect();
     list.describe_command(command, &items);
     Ok(())
+}
+
+#[derive(Default)]
+struct Old {
+    /// Each with its index.
+    elements: Vec<(String, Vec<u8>)>,
+    is_omitted: bool,
+}
+
+async fn read_old(list: &mut Collection<'_>, replaced: [Range<usize>; 2]) -> Result<Old> {
+    let is_omitted = replaced.iter().map(Range::len).sum::<usize>() > STEP_ELEMENTS_MAX;
+    let mut elements = Vec::new();
+    if is_omitted {
+        return Ok(Old { elements, is_omitted });
+    }
+    for mut ranks in replaced {
+        let visited = ranks.clone();
+        let mut keep = |element: Element<'_>| {
+            elements.extend(ranks.next().map(|rank| (rank.to_string(), element.value.to_vec())));
+            ControlFlow::Continue(())
+        };
+        Deque::visit(list, visited, End::Front, &mut keep).await?;
+    }
+    Ok(Old { elements, is_omitted })
 }

@@ -57,12 +57,7 @@ async fn insert(list: &mut Collection<'_>, rank: usize, value: &[u8]) -> Result<
     if rank == 0 {
         return push_all(list, End::Front, &[value]).await.map(|()| "lpush");
     }
-    if list.is_described() {
-        let next = Deque::at(list, rank).await?.value.to_vec();
-        let pivot = describe_placeholder(list, rank);
-        described::insert(list, (End::Front, &pivot), rank, value);
-        describe_passing_value(list, rank + 1, &next);
-    }
+    list.describe_by_reading(|list| Box::pin(describe_insert(list, rank, value))).await?;
     Deque::insert(list, rank, value).await?;
     Ok("linsert")
 }
@@ -71,9 +66,7 @@ async fn set(list: &mut Collection<'_>, rank: usize, value: &[u8]) -> Result<Opt
     if Deque::at(list, rank).await?.value == value {
         return Ok(None);
     }
-    if list.is_described() {
-        described::set(list, rank, value).await?;
-    }
+    list.describe_by_reading(|list| described::set(list, rank, value)).await?;
     Deque::remove_range(list, rank..rank + 1).await?;
     Deque::insert(list, rank, value).await?;
     Ok(Some("lset"))
@@ -82,18 +75,22 @@ async fn set(list: &mut Collection<'_>, rank: usize, value: &[u8]) -> Result<Opt
 async fn remove(list: &mut Collection<'_>, rank: usize) -> Result<&'static str> {
     if rank == 0 || rank + 1 == Deque::len(list) {
         let end = if rank == 0 { End::Front } else { End::Back };
-        if list.is_described() {
-            described::pop(list, end, 1).await?;
-        }
+        list.describe_by_reading(|list| described::pop(list, end, 1)).await?;
         Deque::pop(list, end, 1, &mut |_| {}).await?;
         return Ok(if rank == 0 { "lpop" } else { "rpop" });
     }
-    if list.is_described() {
-        let placeholder = describe_placeholder(list, rank);
-        list.describe_command("lrem", &[Item::Argument(b"1"), Item::Argument(&placeholder)]);
-    }
+    let placeholder = describe_placeholder(list, rank);
+    list.describe_command("lrem", &[Item::Argument(b"1"), Item::Argument(&placeholder)]);
     Deque::remove_range(list, rank..rank + 1).await?;
     Ok("lrem")
+}
+
+async fn describe_insert(list: &mut Collection<'_>, rank: usize, value: &[u8]) -> Result<()> {
+    let next = Deque::at(list, rank).await?.value.to_vec();
+    let pivot = describe_placeholder(list, rank);
+    described::insert(list, (End::Front, &pivot), rank, value);
+    describe_passing_value(list, rank + 1, &next);
+    Ok(())
 }
 
 /// No command inserts or removes by index. So a copy first gets a value there that it can find.

@@ -97,9 +97,7 @@ impl Db<'_> {
         if !list.exists() || count == 0 {
             return Ok(list.exists().then_some(0));
         }
-        if list.is_described() {
-            described::pop(&mut list, end, count).await?;
-        }
+        list.describe_by_reading(|list| described::pop(list, end, count)).await?;
         let popped = Deque::pop(&mut list, end, count, visit).await?;
         commit(&mut list, if end == End::Front { "lpop" } else { "rpop" }).await?;
         Ok(Some(popped))
@@ -182,9 +180,7 @@ impl Db<'_> {
                 Refusal::NO_SUCH_KEY
             });
         }
-        if list.is_described() {
-            described::set(&mut list, ranks.start, element).await?;
-        }
+        list.describe_by_reading(|list| described::set(list, ranks.start, element)).await?;
         // Redis makes room as if the old element stayed.
         choose_encoding(&mut list, Some(element));
         Deque::remove_range(&mut list, ranks.clone()).await?;
@@ -262,9 +258,7 @@ impl Db<'_> {
     pub async fn list_trim(&mut self, key: &[u8], start: i64, stop: i64) -> Result<()> {
         let mut list = self.write_collection(key, Type::List).await?;
         let kept = ranks_between(start, stop, Deque::len(&list));
-        if list.is_described() {
-            described::trim(&mut list, kept.clone()).await?;
-        }
+        list.describe_by_reading(|list| described::trim(list, kept.clone())).await?;
         Deque::remove_range(&mut list, kept.end..usize::MAX).await?;
         Deque::remove_range(&mut list, 0..kept.start).await?;
         commit(&mut list, "ltrim").await

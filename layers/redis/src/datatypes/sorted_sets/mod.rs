@@ -60,9 +60,9 @@ fn put_in_order(members: &mut [Scored]) {
 async fn commit(set: &mut Collection<'_>, event: &'static str, affected: usize) -> Result<usize> {
     if affected > 0 {
         set.notify(Event::new(EventClass::SORTED_SET, event));
-    }
-    if affected > 0 || set.has_shared_members() {
         set.commit().await?;
+    } else {
+        set.confirm_members().await?;
     }
     Ok(affected)
 }

@@ -102,10 +102,8 @@ impl Group {
     /// Saves the new position of a group, and describes it.
     pub(super) async fn advance(self, stream: &mut Collection<'_>, name: &[u8]) -> Result<()> {
         self.save(stream, name).await?;
-        if stream.is_described() {
-            let state = State::of(stream)?;
-            stream.describe_with(|out| steps::move_group(out, &state, name, self));
-        }
+        let state = State::of(stream)?;
+        stream.describe_with(|out| steps::move_group(out, &state, name, self));
         Ok(())
     }
 

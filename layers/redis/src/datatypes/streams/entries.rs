@@ -129,9 +129,9 @@ pub(super) async fn remove(
     state: &mut State,
     ranks: Range<usize>,
 ) -> Result<()> {
-    if stream.is_shared() {
-        shared::describe_removal(stream, ranks.clone()).await?;
-    }
+    stream
+        .describe_for_merge_by_reading(|stream| shared::describe_removal(stream, ranks.clone()))
+        .await?;
     if ranks.start == 0
         && ranks.len() > COUNTED_ENTRIES_MAX
         && skip_front(stream, state, ranks.end).await?

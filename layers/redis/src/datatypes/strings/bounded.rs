@@ -132,10 +132,7 @@ impl Db<'_> {
         };
         let is_chosen = increment.expiry != Expiry::Keep && !increment.keeps_expiry;
         let intent = Intent { sets_lifetime: is_chosen.then_some(true), counting: Some(counting) };
-        match self.is_shared(key) {
-            true => self.count_shared(key, intent, &mut change).await?,
-            false => self.update(key, &mut change).await?,
-        };
+        self.intending(&intent).update(key, &mut change).await?;
         let (_, answer) = outcome?;
         events[0].into_iter().for_each(|event| self.happened(event, key));
         events[1].into_iter().for_each(|event| self.notify(event, key));

@@ -12,7 +12,6 @@ use super::parts::{
 use super::{Edit, Rewrite, SetOptions, StringEntry};
 use crate::algorithms::bits::span_between;
 use crate::algorithms::decimal::{self, Number};
-use crate::concurrency::Boxed;
 use crate::db::{Counting, Db, Intent, ManyVisitor, PLAIN_PUTS_MAX, PlainPut, whole};
 use crate::layout::type_name::KeyType;
 use crate::layout::value::{StringWriter, Value, encode_string};
@@ -24,8 +23,6 @@ const EXPIRE: Event = Event::generic("expire");
 const PERSIST: Event = Event::generic("persist");
 const DEL: Event = Event::generic("del");
 
-/// An edit reads the value that it replaces. Above this length, locking the key for a put is cheaper.
-const REPLACED_BY_EDIT_BYTES_MAX: usize = 4 << 10;
 const NOT_STRINGS: Refusal = Refusal::text("ERR The specified keys must contain string values");
 
 /// The strings of two keys.
@@ -79,11 +76,6 @@ impl Db<'_> {
         value: &[u8],
         expire_at: Option<UnixMillis>,
     ) -> Result<()> {
-        if (self.store.is_recording() || self.is_shared(key))
-            && self.try_put_one_recorded(PlainPut { key, value, expire_at }).await?
-        {
-            return Ok(());
-        }
         let mut scratch = Vec::new();
         let stored = encode_string(value, &mut scratch);
         // Even a future that is ready at once would cost the most common write some instructions.
@@ -166,63 +158,6 @@ impl Db<'_> {
             self.notify(Event::NEW, key);
         }
         outcome
-    }
-
-    /// Stores an encoded value if a condition holds, without reading a long value before it. Returns
-    /// whether the key existed. Sends a notification only if the key is new.
-    pub(crate) async fn put_if(
-        &mut self,
-        key: &[u8],
-        stored: &[u8],
-        condition: Condition,
-        expiry: Expiry,
-    ) -> Result<bool> {
-        // Only that way tells the replicator whether the lifetime is kept.
-        if self.is_shared(key) {
-            return self.put_locked_if(key, stored, condition, expiry).await;
-        }
-        if self.needs_page(key, stored) {
-            return self.put_paged_if(key, stored, condition, expiry).await;
-        }
-        if self.overlay.is_some() {
-            return self.put_locked_if(key, stored, condition, expiry).await;
-        }
-        let mut existed = false;
-        let mut change = |current: Option<Parts<'_>>, edit: &mut ferrokit_engine::Edit| {
-            existed = current.is_some();
-            let len = current.map_or(0, |parts| parts.value_len());
-            if !condition.holds(existed) || len > REPLACED_BY_EDIT_BYTES_MAX {
-                return Update::Keep;
-            }
-            edit.splice(0, len, stored);
-            Update::Put { expire_at: expiry.applied_to(current.and_then(|parts| parts.expire_at)) }
-        };
-        if self.edit_entry(key, &[], &mut change).await? || !condition.holds(existed) {
-            return Ok(existed);
-        }
-        self.put_locked_if(key, stored, condition, expiry).await
-    }
-
-    fn put_locked_if<'a>(
-        &'a mut self,
-        key: &'a [u8],
-        stored: &'a [u8],
-        condition: Condition,
-        expiry: Expiry,
-    ) -> Boxed<'a, bool> {
-        Box::pin(async move {
-            let mut scope = self.begin(self.key_set([key])).await;
-            let mut db = self.within(&mut scope);
-            let before = db.peek_expiry(key).await?;
-            if condition.holds(before.is_some()) {
-                let expire_at = expiry.applied_to(before.flatten());
-                db.intending(Intent::of_set(expiry)).put_stored(key, stored, expire_at).await?;
-            } else if before.is_some() {
-                db.touch(key);
-            }
-            self.commit(scope).await?;
-            Ok(before.is_some())
-        })
     }
 
     /// GETDEL: passes the string of a key to `visit` and removes the key. Returns whether it
@@ -353,12 +288,9 @@ impl Db<'_> {
             }
             Update::Put { expire_at: current.and_then(|entry| entry.expire_at) }
         };
-        match self.is_shared(key) {
-            true => {
-                self.count_shared(key, Intent::counting(Counting::Integer), &mut change).await?
-            }
-            false => self.update(key, &mut change).await?,
-        };
+        self.intending(&const { Intent::counting(Counting::Integer) })
+            .update(key, &mut change)
+            .await?;
         let sum = outcome?;
         self.happened(Event::string("incrby"), key);
         Ok(sum)
@@ -382,13 +314,9 @@ impl Db<'_> {
             }
             Update::Put { expire_at: current.and_then(|entry| entry.expire_at) }
         };
-        match self.is_shared(key) {
-            true => {
-                self.count_shared(key, Intent::counting(Counting::Decimal(delta)), &mut change)
-                    .await?
-            }
-            false => self.update(key, &mut change).await?,
-        };
+        self.intending(&Intent::counting(Counting::Decimal(delta)))
+            .update(key, &mut change)
+            .await?;
         let sum = outcome?;
         self.happened(Event::string("incrbyfloat"), key);
         Ok(sum)

@@ -17,6 +17,7 @@ use crate::layout::header::Header;
 use crate::layout::kind::{ARRAY_NAME, Kind};
 use crate::layout::type_name::{KeyType, TypeName};
 use crate::listeners::events::EventClass;
+use crate::listeners::notice::Holds;
 
 impl Db<'_> {
     /// Opens a value for reading. Counts a hit or a miss.
@@ -157,9 +158,9 @@ impl Db<'_> {
             let Self { store, keyspace, .. } = *self;
             if T::IS_STATE_FOLLOWED {
                 store.followers().note(keyspace, key);
-                store.followers().note_value(keyspace, key, Some(T::NAME));
+                store.followers().note_value(keyspace, key, Holds::Module(T::NAME));
             }
-            store.tell_observer_only(keyspace, key, self.client);
+            store.tell_observer(keyspace, key, self.client);
         } else if outcome.is_some() {
             self.touch(key);
         }

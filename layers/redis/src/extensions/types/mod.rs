@@ -58,6 +58,7 @@ pub use self::elements::{BRANCH, ElementEdit, ElementFuture, ElementTree, VisitE
 pub(crate) use self::links::LinkSteps;
 pub use self::reader::{ValueReader, VisitEntry};
 pub use self::registry::RegisterTypeError;
+pub(crate) use self::registry::TypeRegistry;
 pub use self::small::SmallValue;
 pub use self::state_edit::StateEdit;
 pub(crate) use self::structure::export;

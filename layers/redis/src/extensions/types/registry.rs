@@ -43,25 +43,19 @@ impl Store {
             rust_type: TypeId::of::<T>(),
             methods: Arc::new(value_type),
         };
-        self.types_slot_mut().change(|types: &mut TypeRegistry| types.add(registered))
+        self.types_mut().add(registered)
     }
 
     /// This store, with the types of another one instead of its own.
     #[must_use]
     pub fn with_types_of(mut self, other: &Self) -> Self {
-        *self.types_slot_mut() = other.types_slot().clone();
+        *self.types_mut() = other.types().clone();
         self
     }
 
     /// The names of the registered types.
     pub fn type_names(&self) -> impl Iterator<Item = TypeName> {
         self.types().0.iter().map(|registered| registered.name)
-    }
-
-    #[inline]
-    pub(crate) fn types(&self) -> &TypeRegistry {
-        static NONE: TypeRegistry = TypeRegistry(Vec::new());
-        self.types_slot().get().unwrap_or(&NONE)
     }
 }
 

@@ -23,7 +23,7 @@ use event_listener::Event;
 use ferrokit_engine::KeyspaceId;
 
 pub(crate) use self::queue::Queue;
-use crate::layout::type_name::TypeName;
+use crate::listeners::notice::Holds;
 
 /// For each so many pending keys, a writer is delayed by a millisecond.
 const KEYS_PER_DELAY: usize = 4096;
@@ -176,14 +176,17 @@ impl Followers {
         })
     }
 
-    /// Tells the followers of a type. `None` is for a write whose type is not known.
+    /// Tells the followers of a type.
     #[inline]
-    pub(crate) fn note_value(&self, database: KeyspaceId, key: &[u8], name: Option<TypeName>) {
-        if !self.has_typed.load(Ordering::SeqCst) {
+    pub(crate) fn note_value(&self, database: KeyspaceId, key: &[u8], holds: Holds) {
+        if holds == Holds::Builtin || !self.has_typed.load(Ordering::SeqCst) {
             return;
         }
         let is_concerned = |it: &&Arc<Queue>| {
-            it.database == database && it.value_type.is_some_and(|own| name.unwrap_or(own) == own)
+            it.database == database
+                && it
+                    .value_type
+                    .is_some_and(|own| holds == Holds::Unknown || holds == Holds::Module(own))
         };
         let queues = self.queues.read().unwrap_or_else(PoisonError::into_inner);
         for queue in queues.iter().filter(is_concerned) {

@@ -17,6 +17,7 @@ pub(crate) use self::journal::{Journal, Slot};
 use self::shared::Membership;
 pub use self::shared::SharedKeys;
 use super::Store;
+use crate::callbacks::Lookups;
 use crate::layout::keyspaces::is_database;
 use crate::listeners::readers::{Coverage, Readers};
 
@@ -32,7 +33,7 @@ pub(crate) struct Recording {
     pub(crate) membership: Membership,
     readers: RwLock<Arc<Readers>>,
     /// Functions of a later room, which read values.
-    pub(crate) lookups: OnceLock<Box<dyn Any + Send + Sync>>,
+    pub(crate) lookups: OnceLock<&'static dyn Lookups>,
     pub(crate) journal: Journal,
     /// Whether the feeds lack some writes, and have not begun their new snapshots.
     pub(crate) is_bypassed: AtomicBool,

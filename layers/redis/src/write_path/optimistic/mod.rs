@@ -37,8 +37,8 @@ use crate::concurrency::stripes::BatchWrite;
 use crate::layout::header::CollectionId;
 use crate::layout::keyspaces::OWNERS;
 use crate::layout::pages::id_of;
-use crate::listeners::events::ClientId;
 use crate::listeners::follow::CommitPasses;
+use crate::listeners::notice::{Holds, Notice};
 use crate::store::Store;
 use crate::store::pages_among;
 
@@ -351,7 +351,7 @@ impl CommitGuard<'_> {
         for (name, offset) in &self.set.stamped {
             let mut key = name.key.clone();
             key.iter_mut().skip(*offset).zip(stamp.0).for_each(|(place, byte)| *place = byte);
-            self.store.tell_modified(name.keyspace, &key, ClientId::default());
+            self.store.tell(name.keyspace, &key, Notice::of_store(Holds::Builtin));
         }
     }
 }
@@ -366,8 +366,7 @@ impl Drop for CommitGuard<'_> {
         self.set.collections().for_each(|id| reclaimer.note_pages(id));
         self.set.suspects.iter().for_each(|id| reclaimer.suspect(*id));
         for KeyWrite { name, expiry, .. } in self.set.keys() {
-            self.store.followers().note_value(name.keyspace, &name.key, None);
-            self.store.tell_modified(name.keyspace, &name.key, ClientId::default());
+            self.store.tell(name.keyspace, &name.key, Notice::of_store(Holds::Unknown));
             if let Expiry::At(at) = *expiry {
                 self.store.note_expiry(name.keyspace, &name.key, at);
             }

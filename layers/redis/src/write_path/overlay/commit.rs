@@ -1,9 +1,7 @@
 //! The commit of an [`Overlay`]: participants add their writes, the record of changes is made, one
 //! batch goes to the engine, and the listeners are told.
 
-use std::cell::Cell;
-
-use ferrokit_engine::{EditBatch, ErrorKind, WriteBatch, WriteOptions};
+use ferrokit_engine::{ErrorKind, WriteBatch, WriteOptions};
 use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::{Refusal, Result};
 
@@ -14,21 +12,16 @@ use crate::concurrency::pace::give_way;
 use crate::layout::header::CollectionId;
 use crate::layout::type_name::KeyType;
 use crate::listeners::events::ClientId;
+use crate::listeners::notice::{Holds, Notice};
 use crate::store::Store;
 use crate::store::pages_among;
+use crate::write_path::Batch;
 use crate::write_path::recording::{Record, append};
 use crate::write_path::tally::Tally;
 use crate::write_path::write::Write;
 
 /// The pages of new collections are written ahead in batches of this size.
 pub(crate) const WRITTEN_AHEAD_BYTES: usize = 128 << 10;
-/// A longer batch is not kept for the next commit.
-const KEPT_BATCH_WRITES_MAX: usize = 16;
-const KEPT_BATCH_BYTES_MAX: usize = 64 << 10;
-
-thread_local! {
-    static SPARE_BATCH: Cell<EditBatch> = Cell::default();
-}
 
 impl Overlay {
     /// Writes the overlay as one batch, and sends the notifications.
@@ -76,21 +69,20 @@ impl Overlay {
             for entry in self.written().filter(|it| it.collection().is_none() && !it.is_untold) {
                 let Some(keyspace) = self.places.database_at(entry.name.keyspace) else { continue };
                 let key = &entry.name.key;
-                match entry.value.as_deref().map(KeyType::of) {
-                    Some(KeyType::Module(name)) => {
-                        store.followers().note_value(keyspace, key, Some(name))
-                    }
-                    Some(_) => {}
-                    None => store.followers().note_value(keyspace, key, None),
-                }
-                match entry.edit.is_some() && entry.expire_at.is_none() {
-                    _ if self.is_told_by_caller => {}
-                    true if entry.waking_writes == 0 => store.tell_observer(keyspace, key, client),
-                    false if entry.waking_writes == 0 => {
-                        store.tell_modified_without_waking(keyspace, key, client);
-                    }
-                    true => store.tell_edited(keyspace, key, client),
-                    false => store.tell_modified(keyspace, key, client),
+                let holds = match entry.value.as_deref().map(KeyType::of) {
+                    Some(KeyType::Module(name)) => Holds::Module(name),
+                    Some(_) => Holds::Builtin,
+                    None => Holds::Unknown,
+                };
+                if self.is_told_by_caller {
+                    store.followers().note_value(keyspace, key, holds);
+                } else {
+                    let is_edit = entry.edit.is_some() && entry.expire_at.is_none();
+                    store.tell(
+                        keyspace,
+                        key,
+                        Notice { client, holds, is_edit, wakes: entry.waking_writes > 0 },
+                    );
                 }
                 entry.expire_at.into_iter().for_each(|at| store.note_expiry(keyspace, key, at));
             }
@@ -136,9 +128,7 @@ impl Overlay {
             let options = record.options(options);
             let shrinks = record.shrinks;
             let write = self.write_entries(store, &options, Some(&mut record), tally);
-            let written = ferrokit_engine::shrinking(shrinks, write).await;
-            record.end(&written);
-            written
+            ferrokit_engine::shrinking(shrinks, write).await
         })
     }
 
@@ -146,10 +136,10 @@ impl Overlay {
         &self,
         store: &Store,
         options: &WriteOptions,
-        record: Option<&mut Record<'_>>,
+        mut record: Option<&mut Record<'_>>,
         tally: &mut Tally,
     ) -> Result<()> {
-        let mut batch = SPARE_BATCH.try_with(Cell::take).unwrap_or_default();
+        let mut batch = Batch::new();
         let mut options = *options;
         let mut _latches = Vec::new();
         let collections: Vec<CollectionId> =
@@ -182,21 +172,23 @@ impl Overlay {
             options = store.logged(&options);
             append(&mut batch.writes, &self.described.beside);
         }
-        if let Some(record) = record {
-            record.add_to(&mut batch.writes);
-        }
         if self.places.moved().next().is_some() {
-            tally.join(Box::pin(self.write_and_swap(store, batch, &options)).await?);
+            record.iter_mut().for_each(|record| record.add_to(&mut batch.writes));
+            let swapped =
+                Box::pin(self.write_and_swap(store, std::mem::take(&mut *batch), &options)).await;
+            let swapped = swapped.map_err(Refusal::from);
+            record.iter_mut().for_each(|record| record.end(&swapped));
+            tally.join(swapped?);
             return Ok(());
         }
         let keys = self.written().filter(|entry| entry.collection().is_none());
         let _under_way = store
             .stripes()
             .write_claimed(keys.map(|it| (it.name.hash, it.name.keyspace, &*it.name.key)));
-        let write = async { store.commit(Write::EditBatch(&batch), &options).await };
+        let write = async { store.commit_batch(&mut batch, record, &options).await };
         let written = ferrokit_engine::shrinking(self.shrinks(), write).await?;
         tally.join(written.ticket);
-        keep_batch(batch);
+
         Ok(())
     }
 
@@ -249,17 +241,5 @@ impl Overlay {
             }
             Ok(())
         })
-    }
-}
-
-/// Keeps the buffers of a short batch for the thread's next commit.
-fn keep_batch(mut batch: EditBatch) {
-    let edits = batch.edits().map(|edit| edit.key.len() + edit.splices.as_bytes().len());
-    if batch.writes.len() + edits.len() <= KEPT_BATCH_WRITES_MAX
-        && batch.writes.bytes() + edits.sum::<usize>() <= KEPT_BATCH_BYTES_MAX
-    {
-        batch.clear();
-        // While the thread ends, the batch is just dropped.
-        let _ = SPARE_BATCH.try_with(|spare| spare.set(batch));
     }
 }

@@ -1,6 +1,5 @@
 //! A commit's way to the [replicator](crate::shared).
 
-use std::cell::Cell;
 use std::mem::take;
 
 use ferrokit_engine::{BatchOp, WriteBatch};
@@ -10,17 +9,12 @@ use crate::concurrency::Boxed;
 use crate::layout::changes::{Audience, Change, Changes, Op};
 use crate::listeners::readers::Readers;
 use crate::store::Store;
+use crate::write_path::Batch;
 use crate::write_path::overlay::Overlay;
 use crate::write_path::tally::Tally;
 
 const NO_REPLICATOR: &str = "these data belong to a region that is not running here, so the other regions would miss this write";
 const TOO_LARGE: &str = "the changes of shared keys exceed the largest batch of the engine";
-/// A longer batch is not kept for the next commit.
-const KEPT_BYTES_MAX: usize = 64 << 10;
-
-thread_local! {
-    static SPARE_BATCH: Cell<WriteBatch> = Cell::default();
-}
 
 /// A [`Replicator`](crate::shared::Replicator), in the terms of this room.
 pub(crate) trait Capturer: Send + Sync {
@@ -35,15 +29,11 @@ pub(crate) trait Capturer: Send + Sync {
     fn end(&self, number: u64, is_written: bool);
 }
 
-fn capturer_of(readers: &Readers) -> Option<&dyn Capturer> {
-    Some(&**readers.replicator.as_ref()?.downcast_ref::<Box<dyn Capturer>>()?)
-}
-
 /// The changes of one commit for the replicator, and what that adds to the batch.
 #[derive(Default)]
 pub(super) struct Capturing {
     changes: Vec<u8>,
-    batch: Option<WriteBatch>,
+    batch: Option<Batch>,
     number: Option<u64>,
 }
 
@@ -88,8 +78,8 @@ impl Capturing {
         if self.changes.is_empty() {
             return Ok(());
         }
-        let capturer = capturer_of(readers).ok_or_else(|| store.no_merge(NO_REPLICATOR))?;
-        let batch = self.batch.insert(SPARE_BATCH.try_with(Cell::take).unwrap_or_default());
+        let capturer = readers.replicator.as_ref().ok_or_else(|| store.no_merge(NO_REPLICATOR))?;
+        let batch = &mut self.batch.insert(Batch::new()).writes;
         let changes = take(&mut self.changes);
         // The commit is logged after all that is read here, so its ticket covers that.
         let mut reads = Tally::default();
@@ -103,18 +93,14 @@ impl Capturing {
     }
 
     pub(super) fn add_to(&self, batch: &mut WriteBatch) {
-        self.batch.iter().for_each(|own| append(batch, own));
+        self.batch.iter().for_each(|own| append(batch, &own.writes));
     }
 
     pub(super) fn end(&mut self, readers: &Readers, is_written: bool) {
         if let Some(number) = self.number.take() {
-            capturer_of(readers).into_iter().for_each(|it| it.end(number, is_written));
+            readers.replicator.iter().for_each(|it| it.end(number, is_written));
         }
-        if let Some(mut batch) = self.batch.take().filter(|it| it.bytes() <= KEPT_BYTES_MAX) {
-            batch.clear();
-            // While the thread ends, the batch is just dropped.
-            let _ = SPARE_BATCH.try_with(|spare| spare.set(batch));
-        }
+        self.batch = None;
     }
 }
 

@@ -73,12 +73,12 @@ pub(crate) trait Lookups: Send + Sync {
 impl Store {
     /// Must precede the first reader.
     pub(crate) fn set_lookups(&self, lookups: &'static dyn Lookups) {
-        self.recording().lookups.get_or_init(|| Box::new(lookups));
+        self.recording().lookups.get_or_init(|| lookups);
     }
 
     pub(crate) fn lookups(&self) -> &'static dyn Lookups {
         let lookups = self.recording().lookups.get();
-        let lookups = lookups.and_then(|it| it.downcast_ref::<&'static dyn Lookups>());
+
         *lookups.expect("the lookups are set before the first reader")
     }
 }

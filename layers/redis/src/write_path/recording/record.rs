@@ -33,8 +33,7 @@ const RECORDS_PER_DELAY: usize = 8192;
 
 /// The record of a commit that holds its keys.
 ///
-/// [`seal`](Self::seal) it, [add it](Self::add_to) to the batch, and [`end`](Self::end) it with the
-/// outcome of the write.
+/// [`seal`](Self::seal) it, and give it to [`Store::commit_batch`].
 pub(crate) struct Record<'s> {
     pub(crate) store: &'s Store,
     pub(crate) readers: Arc<Readers>,
@@ -105,7 +104,7 @@ impl<'s> Record<'s> {
     }
 
     /// Whether it adds anything to the batch.
-    pub(crate) fn is_stored(&self) -> bool {
+    fn is_stored(&self) -> bool {
         self.number.is_some() || self.tapping.is_in_cut() || self.capturing.is_stored()
     }
 
