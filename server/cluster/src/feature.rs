@@ -1,7 +1,6 @@
 //! How cluster mode plugs into the core.
 
 use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
 
 use async_trait::async_trait;
 use ferrokit_engine::{Error, Result};
@@ -14,11 +13,12 @@ use ferrokit_server_core::commands::write_stops::{Cause, WriteStop};
 use ferrokit_server_core::configuration::settings::change::Subsystem;
 use ferrokit_server_core::configuration::settings::value::Problem;
 use ferrokit_server_core::system::lock;
+use ferrokit_server_core::system::pool::Task;
 use ferrokit_server_regions::state::Regions;
 use ferrokit_server_replication::state::Replication;
 use ferrokit_server_replication::state::role::Order;
 use ferrokit_slots::Gate;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 use crate::agent::{self, ClusterServices, Preparation};
 use crate::commands::{self, Mode};
@@ -65,8 +65,7 @@ enum Stage {
     #[default]
     Off,
     Listening(Preparation),
-    /// The agent's thread, with what stops it.
-    Running(JoinHandle<()>, watch::Sender<bool>),
+    Running(Task),
 }
 
 #[async_trait(?Send)]
@@ -86,19 +85,18 @@ impl Feature for ClusterMode {
         Ok(())
     }
 
-    fn start(self: Arc<Self>, server: &Arc<Services>) -> Result<Option<JoinHandle<()>>> {
+    fn start(self: Arc<Self>, server: &Arc<Services>) -> Result<Option<Task>> {
         let failed = |error| Error::io("server.start", error);
         let mut stage = lock(&self.stage);
         let Stage::Listening(preparation) = std::mem::take(&mut *stage) else { return Ok(None) };
         let (report, started) = oneshot::channel();
-        let (stop, stopped) = watch::channel(false);
+
         let services = Arc::new(ClusterServices {
             core: Arc::clone(server),
             cluster: Arc::clone(&self.cluster),
         });
-        let body = Box::new(move || agent::run(&services, &preparation, &stopped, report));
-        let thread = server.host.env.spawner.spawn("ferrokit-cluster", body).map_err(failed)?;
-        *stage = Stage::Running(thread, stop);
+        let work = move |stop| agent::run(&services, &preparation, &stop, report);
+        *stage = Stage::Running(server.pool.spawn_blocking(agent::LANE, work)?);
         drop(stage);
         let ended = |_| failed(std::io::Error::other("the thread of the cluster has ended"));
         started.blocking_recv().map_err(ended)?.map(|()| None)
@@ -106,11 +104,8 @@ impl Feature for ClusterMode {
 
     /// The agent ends before replication lets the replicas go, so that they stay candidates.
     fn stop(&self) {
-        let Stage::Running(thread, stop) = std::mem::take(&mut *lock(&self.stage)) else { return };
-        stop.send_replace(true);
-        if thread.join().is_err() {
-            tracing::error!("the thread of the cluster panicked");
-        }
+        let Stage::Running(agent) = std::mem::take(&mut *lock(&self.stage)) else { return };
+        ferrokit_engine::block_on(agent.finish());
     }
 
     async fn upkeep(&self, server: &Services) {

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use ferrokit_engine::Result;
-use ferrokit_module::JobBody;
 use ferrokit_server_cluster::state::Clustering;
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::builtin::info::{Shown, Text};
 use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::seams::{Assembly, Feature};
 use ferrokit_server_core::commands::tenancy::Scope;
+use ferrokit_server_core::system::pool::{Lane, Task};
 use ferrokit_server_federation::prefixes::Prefixes;
 use ferrokit_server_replication::state::Replication;
 
@@ -63,14 +63,18 @@ struct Delivery {
 
 #[async_trait(?Send)]
 impl Feature for Delivery {
-    fn job(self: Arc<Self>, server: &Arc<Services>) -> Option<(&'static str, JobBody)> {
-        Some(delivery::job(Arc::new(PipelineServices {
+    fn job(self: Arc<Self>, server: &Arc<Services>) -> Result<Option<Task>> {
+        let services = Arc::new(PipelineServices {
             core: Arc::clone(server),
             pipelines: Arc::clone(&self.pipelines),
             replication: Arc::clone(&self.replication),
             cluster: self.cluster.clone(),
             prefixes: Arc::clone(&self.prefixes),
-        })))
+        });
+        server
+            .pool
+            .spawn(Lane::UPKEEP, async move |stop| delivery::supervise(services, stop).await)
+            .map(Some)
     }
 
     fn section(&self) -> Option<(&'static str, Shown)> {

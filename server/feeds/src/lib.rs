@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `cdc` | the commands of feeds, and what monitoring sees of them |
 //! | `pipelines` | the definitions of pipelines, their positions and their functions |
-//! | `delivery` | the threads that run pipelines |
+//! | `delivery` | the tasks that run pipelines |
 //! | `commands` | PIPELINE.CREATE and its relatives |
 //! | `feature` | how all that plugs into the core |
 

@@ -2,10 +2,9 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
 
 use async_trait::async_trait;
-use ferrokit_engine::{Error, Result};
+use ferrokit_engine::Result;
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::builtin::info::Text;
 use ferrokit_server_core::commands::context::Context;
@@ -13,6 +12,7 @@ use ferrokit_server_core::commands::seams::{Assembly, Feature};
 use ferrokit_server_core::commands::tenancy::Scope;
 use ferrokit_server_core::commands::write_stops::{Cause, WriteStop};
 use ferrokit_server_core::system::lock;
+use ferrokit_server_core::system::pool::Task;
 
 use crate::links::seeding::LogHold;
 use crate::links::{self, ReplicationServices};
@@ -57,12 +57,10 @@ impl Feature for Replicating {
         links::first_load::run(server, server.store())
     }
 
-    fn start(self: Arc<Self>, server: &Arc<Services>) -> Result<Option<JoinHandle<()>>> {
+    fn start(self: Arc<Self>, server: &Arc<Services>) -> Result<Option<Task>> {
         let services = ReplicationServices::new(server, &self.replication);
         let hold = lock(&self.seeded).take();
-        let body = Box::new(move || links::run(&services, hold));
-        let thread = server.host.env.spawner.spawn("ferrokit-role", body);
-        thread.map(Some).map_err(|error| Error::io("server.start", error))
+        server.pool.spawn_blocking(links::ROLE, move |_| links::run(&services, hold)).map(Some)
     }
 
     fn stop(&self) {

@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
-use ferrokit_module::{JobBody, Module};
+use ferrokit_engine::Result;
+use ferrokit_module::Module;
 use ferrokit_server_cluster::state::Clustering;
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::seams::{Assembly, Feature};
 use ferrokit_server_core::commands::tenancy::Scope;
+use ferrokit_server_core::system::pool::Task;
 use ferrokit_server_replication::state::Replication;
 
 use crate::commands::{self, Peers};
@@ -32,8 +34,10 @@ struct Tenants {
 
 #[async_trait(?Send)]
 impl Feature for Tenants {
-    fn job(self: Arc<Self>, server: &Arc<Services>) -> Option<(&'static str, JobBody)> {
-        Some(hosting::job(Arc::clone(server), self.modules.clone()))
+    fn job(self: Arc<Self>, server: &Arc<Services>) -> Result<Option<Task>> {
+        let shared = Arc::clone(server);
+        let work = async move |stop| hosting::run(shared, self.modules.clone(), stop).await;
+        server.pool.spawn(hosting::LANE, work).map(Some)
     }
 
     async fn metrics(&self, server: &Arc<Services>, out: &mut String) {

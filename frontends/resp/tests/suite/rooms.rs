@@ -47,3 +47,18 @@ fn long_jobs_pause_by_next_round() {
     let users = names.flat_map(|name| rooms::files_with(directory(name), "yield_now"));
     assert_eq!(Vec::from_iter(users), [Path::new("system/rounds.rs")]);
 }
+
+/// The workers are no background work, and tools compile WebAssembly without a server.
+#[test]
+fn all_background_work_runs_in_the_pool() {
+    let users = |word| {
+        Vec::from_iter(CRATES.iter().flat_map(|(name, _)| rooms::files_with(directory(name), word)))
+    };
+    let spawners =
+        ["scripts/wasm/present.rs", "server/mod.rs", "system/pool/mod.rs", "workers/mod.rs"];
+    assert_eq!(users("spawner.spawn("), spawners.map(Path::new));
+    assert_eq!(
+        users("new_current_thread"),
+        ["system/pool/mod.rs", "workers/mod.rs"].map(Path::new)
+    );
+}

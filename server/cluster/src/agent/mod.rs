@@ -28,16 +28,19 @@ use ferrokit_engine::{Error, KvEngine, Result};
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::network::{listening, tls};
+use ferrokit_server_core::system::pool::{self, Lane, Stop};
 use ferrokit_slots::{Agent, Config, PROTOCOLS, View, slot_of};
 use ferrokit_storage::atomic_file::join;
 use futures_util::StreamExt;
 use futures_util::stream::select_all;
-use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::sync::{oneshot, watch};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 
 use self::member::Member;
 use crate::state::Clustering;
 
+/// Both threads have runtimes of their own, whose end also ends the tasks of Raft and of gRPC.
+pub(crate) const LANE: Lane = Lane::new("ferrokit-cluster", 2);
 const OPERATION: &str = "cluster";
 /// The agent stores little.
 const ENGINE_OPTIONS: &str = "memory=16MiB&log_segment=1MiB";
@@ -54,10 +57,6 @@ pub(crate) struct Preparation {
 
 fn failed(error: std::io::Error) -> Error {
     Error::io(OPERATION, error)
-}
-
-fn runtime() -> Result<Runtime> {
-    Builder::new_current_thread().enable_all().build().map_err(failed)
 }
 
 impl Preparation {
@@ -114,11 +113,11 @@ fn security(settings: &Settings) -> Result<Security> {
     Ok(Security { tokens, tls })
 }
 
-/// Runs until `stop` changes. The engine must be open. `started` gets the outcome of the start.
+/// Runs until the stop. The engine must be open. `started` gets the outcome of the start.
 pub(crate) fn run(
     services: &Arc<ClusterServices>,
     preparation: &Preparation,
-    stop: &watch::Receiver<bool>,
+    stop: &Stop,
     started: oneshot::Sender<Result<()>>,
 ) {
     let mut started = Some(started);
@@ -133,7 +132,7 @@ pub(crate) fn run(
 fn run_with_threads(
     services: &Arc<ClusterServices>,
     preparation: &Preparation,
-    stop: &watch::Receiver<bool>,
+    stop: &Stop,
     started: &mut Option<oneshot::Sender<Result<()>>>,
 ) -> Result<()> {
     let host = &services.host;
@@ -143,17 +142,12 @@ fn run_with_threads(
     let url = format!("lsm:?{ENGINE_OPTIONS}");
     let engine = ferrokit_engines::open_at(host, &url, join(&preparation.directory, "state"))?;
 
-    let bulk = runtime()?;
+    let bulk = pool::runtime().map_err(failed)?;
     let handle = bulk.handle().clone();
-    let (end_bulk, bulk_ends) = oneshot::channel::<()>();
-    let body = Box::new(move || _ = bulk.block_on(bulk_ends));
-    let thread = host.env.spawner.spawn("ferrokit-slots", body).map_err(failed)?;
+    let mover = services.pool.spawn_blocking(LANE, move |stop| bulk.block_on(stop.requested()))?;
     let outcome = open_agent(services, preparation, &engine, handle)
         .and_then(|agent| run_agent(services, preparation, &agent, stop, started));
-    drop(end_bulk);
-    if thread.join().is_err() {
-        tracing::error!("the thread that moves slots panicked");
-    }
+    host.wait(mover.finish());
     outcome.and(host.wait(engine.close()))
 }
 
@@ -187,20 +181,18 @@ fn run_agent(
     services: &ClusterServices,
     preparation: &Preparation,
     agent: &Arc<Agent>,
-    stop: &watch::Receiver<bool>,
+    stop: &Stop,
     started: &mut Option<oneshot::Sender<Result<()>>>,
 ) -> Result<()> {
-    while !*stop.borrow() {
-        let mut stop = stop.clone();
-        let runtime = runtime()?;
+    while !stop.is_requested() {
+        let runtime = pool::runtime().map_err(failed)?;
         let ended = runtime.block_on(async {
-            let stopped = async { _ = stop.wait_for(|is_stopped| *is_stopped).await };
             let beside = async {
                 report_start(agent, started).await;
                 close_moved_channels(services).await;
             };
             tokio::select! {
-                ended = Box::pin(agent.run(preparation.incoming()?, stopped)) => ended,
+                ended = Box::pin(agent.run(preparation.incoming()?, stop.requested())) => ended,
                 () = beside => Ok(()),
             }
         });

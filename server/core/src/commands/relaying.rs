@@ -2,23 +2,21 @@
 
 use std::sync::Arc;
 
-use ferrokit_module::{Categories, Flags, JobBody};
+use ferrokit_module::{Categories, Flags};
 
 use super::context::{Context, Origin};
 use super::services::Services;
+use crate::system::pool::{Lane, Task};
 
 impl Services {
-    /// The job of the feeds.
-    pub(crate) fn feeds_job(self: &Arc<Self>) -> (&'static str, JobBody) {
+    /// Starts the relay of this tenant.
+    pub fn start_relay(self: &Arc<Self>) -> ferrokit_engine::Result<Task> {
         let services = Arc::clone(self);
-        let body: JobBody = Box::new(move |mut job| {
-            Box::pin(async move {
-                let may_write = || services.may_relay();
-                let report = |refusal: &_| tracing::error!(%refusal, "the feeds get no entries");
-                job.wait_for(services.store().run_feeds(&may_write, &report)).await;
-            })
-        });
-        ("ferrokit-feeds", body)
+        self.pool.spawn(Lane::UPKEEP, async move |stop| {
+            let may_write = || services.may_relay();
+            let report = |refusal: &_| tracing::error!(%refusal, "the feeds get no entries");
+            stop.cancels(services.store().run_feeds(&may_write, &report)).await;
+        })
     }
 
     /// During a pause the data must stand still, so that a replica can catch up and take over. The

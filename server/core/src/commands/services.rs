@@ -27,6 +27,7 @@ use crate::persistence::opening::Opening;
 use crate::scripts::{self, Libraries, Scripts};
 use crate::statistics::Statistics;
 use crate::system::Instance;
+use crate::system::pool::Pool;
 use crate::tenants::Catalog;
 
 /// What the commands of one [tenant](super::tenancy) act on: the state of each room that comes before
@@ -47,6 +48,7 @@ pub struct Services {
 #[derive(Clone)]
 pub struct Shared {
     pub host: Host,
+    pub pool: Arc<Pool>,
     pub instance: Arc<Instance>,
     pub limits: Limits,
     pub(super) logs: Logs,
@@ -98,6 +100,7 @@ impl Services {
         registry.configure_modules(&settings);
         let statistics = Arc::new(Statistics::new(workers, registry.entries().len()));
         let shared = Shared {
+            pool: Arc::new(Pool::new(&host.env, workers)),
             instance: Arc::new(Instance::new(&host.env)),
             limits: config.limits,
             logs: config.logs.clone(),
@@ -117,7 +120,8 @@ impl Services {
             replica_set: assembly.replica_set,
             host,
         };
-        let persistence = Persistence::new(&shared.host, config, Arc::clone(&statistics))?;
+        let persistence =
+            Persistence::new(&shared.host, &shared.pool, config, Arc::clone(&statistics))?;
         Ok(Self::of_tenant(shared, settings, statistics, persistence, None))
     }
 
@@ -184,7 +188,7 @@ impl Services {
                 None => self.host.wait(store.become_primary()),
             }
             self.host.wait(self.tenants.load(store))?;
-            self.host.wait(scripts::reload(&self.scripts, store, &self.host))?;
+            self.host.wait(self.reload_libraries())?;
             self.prepare()
         })
     }
@@ -205,6 +209,11 @@ impl Services {
     #[inline]
     pub fn monotonic(&self) -> Duration {
         self.host.env.clock.monotonic()
+    }
+
+    /// Compiles the libraries of functions that the store has now.
+    pub async fn reload_libraries(&self) -> Result<()> {
+        scripts::reload(&self.scripts, self.store(), &self.host).await
     }
 
     /// Tells the replicas that run Redis of new functions. They have only the default tenant.

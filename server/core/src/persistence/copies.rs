@@ -1,15 +1,15 @@
 //! The copies of the data that this server has made outside its engine.
 
 use ferrokit_archive::Archiver;
-use ferrokit_engine::{Error, Result, UnixMillis};
+use ferrokit_engine::{Result, UnixMillis};
 use ferrokit_storage::Fs;
 use ferrokit_storage::atomic_file::join;
-use tokio::sync::oneshot;
 
 use super::Persistence;
 use super::checkpoints::{MARK_NAME, begun_at};
+use crate::system::pool::Lane;
 
-const OPERATION: &str = "copies";
+const LISTINGS: Lane = Lane::new("ferrokit-copies", 1);
 
 /// A checkpoint or an archive.
 pub struct DataCopy {
@@ -24,13 +24,10 @@ impl Persistence {
     pub async fn copies(&self) -> Result<Vec<DataCopy>> {
         let directory = self.settings.dir.to_text();
         let host = self.host.clone();
-        let (sender, listed) = oneshot::channel();
+
         // A slow device must not hold up the other clients of the caller's worker.
-        let list = move || _ = sender.send(host.wait(checkpoints_in(&*host.fs, &directory)));
-        let spawned = self.host.env.spawner.spawn("ferrokit-copies", Box::new(list));
-        spawned.map_err(|error| Error::io(OPERATION, error))?;
-        let mut copies =
-            listed.await.map_err(|it| Error::io(OPERATION, std::io::Error::other(it)))??;
+        let list = move |_| host.wait(checkpoints_in(&*host.fs, &directory));
+        let mut copies = self.pool.spawn_blocking(LISTINGS, list)?.await??;
         if let Some(status) = self.archiver.get().map(Archiver::status) {
             let location = self.settings.archive_url.to_text();
             let since = status.oldest.unwrap_or(UnixMillis(0));

@@ -129,7 +129,8 @@ mod tests {
     fn on_host(host: &Host) -> Persistence {
         let config = Config::default();
         config.settings.set("engine", "lsm:/data").unwrap();
-        let data = Persistence::new(host, &config, Arc::new(Statistics::new(1, 0))).unwrap();
+        let pool = Arc::new(crate::system::pool::Pool::new(&host.env, 1));
+        let data = Persistence::new(host, &pool, &config, Arc::new(Statistics::new(1, 0))).unwrap();
         data.open(Opening::default(), |_| Ok(()), |_| Ok(())).unwrap();
         set(&data, "everysec").unwrap();
         data

@@ -1,20 +1,27 @@
 //! [`Frozen`]: a checkpoint that is read once, and removed afterwards.
 
+use std::fs::File;
+use std::io::{self, Write};
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, Result, StoppableClock};
+use ferrokit_redis::rdb::RdbError;
 use ferrokit_redis::{KeySet, Store, Transaction};
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{DirLock, Host};
 
 use super::Persistence;
 use super::checkpoints::CheckpointPaths;
+use crate::system::pool::{Lane, Stop};
 
 const OPERATION: &str = "sync";
 /// How often a checkpoint is taken while clients write, if each meets a commit of several batches.
 const ATTEMPTS: usize = 2;
 
-/// Its calls block.
+/// Each copy needs room for a checkpoint. Further ones wait, while their links send heartbeats.
+pub const COPIES: Lane = Lane::new("ferrokit-copy", 8);
+
+/// Its calls block, so they belong in the lane [`COPIES`].
 pub struct Frozen<'p> {
     persistence: &'p Persistence,
     paths: CheckpointPaths,
@@ -78,9 +85,12 @@ impl<'p> Frozen<'p> {
         Ok(Store::without_accesses(ferrokit_engines::open_at(host, &url, &self.path)?, &host.env))
     }
 
-    /// The path for one more file, which is removed with the checkpoint.
-    pub fn scratch_path(&self) -> String {
-        join(self.paths.unfinished(), "scratch")
+    /// An empty file, whose name is removed with the checkpoint.
+    pub fn scratch_file<'s>(&self, stop: &'s Stop) -> Result<ScratchFile<'s>, RdbError> {
+        let path = join(self.paths.unfinished(), "scratch");
+        let opened = File::options().read(true).write(true).create(true).truncate(true).open(path);
+        let file = opened.map_err(|error| RdbError::Io { offset: 0, error })?;
+        Ok(ScratchFile { file, stop })
     }
 }
 
@@ -88,5 +98,24 @@ impl Drop for Frozen<'_> {
     fn drop(&mut self) {
         self.lock = None;
         self.paths.discard_unfinished(&*self.persistence.host.fs, None);
+    }
+}
+
+/// Fails once its task is stopped, so that no copy is completed for a client that has gone.
+pub struct ScratchFile<'s> {
+    pub file: File,
+    stop: &'s Stop,
+}
+
+impl Write for ScratchFile<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.stop.is_requested() {
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        self.file.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
     }
 }

@@ -45,10 +45,12 @@ use self::shutdown::Shutdowns;
 use crate::configuration::config::Config;
 use crate::configuration::settings::Settings;
 use crate::statistics::Statistics;
+use crate::system::pool::Pool;
 
 /// The data of a server.
 pub struct Persistence {
     host: Host,
+    pool: Arc<Pool>,
     settings: Arc<Settings>,
     statistics: Arc<Statistics>,
     opened: OnceLock<OpenEngine>,
@@ -77,13 +79,19 @@ impl Persistence {
     ///
     /// # Errors
     /// Those of the placeholder's opening.
-    pub fn new(host: &Host, config: &Config, statistics: Arc<Statistics>) -> Result<Self> {
+    pub fn new(
+        host: &Host,
+        pool: &Arc<Pool>,
+        config: &Config,
+        statistics: Arc<Statistics>,
+    ) -> Result<Self> {
         Ok(Self {
             host: host.clone(),
+            pool: Arc::clone(pool),
             settings: Arc::clone(&config.settings),
             statistics,
             opened: OnceLock::new(),
-            placeholder: OpenEngine::placeholder(host, &config.settings)?.into(),
+            placeholder: OpenEngine::placeholder(host, pool, &config.settings)?.into(),
             is_loading: AtomicBool::new(true),
             loading_since: host.env.clock.now().0 / 1000,
             demands_durability: config.demands_durability,

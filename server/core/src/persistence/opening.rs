@@ -23,6 +23,7 @@ use super::saves::Saves;
 use super::setups::run_setups;
 use crate::configuration::settings::Settings;
 use crate::system::allocator::allocated_bytes;
+use crate::system::pool::Pool;
 
 /// The URL of the placeholder.
 pub const PLACEHOLDER_URL: &str = "memory:";
@@ -48,9 +49,9 @@ pub(super) struct OpenEngine {
 
 impl OpenEngine {
     /// An empty engine in memory, for the time until the configured one is open.
-    pub(super) fn placeholder(host: &Host, settings: &Settings) -> Result<Self> {
+    pub(super) fn placeholder(host: &Host, pool: &Arc<Pool>, settings: &Settings) -> Result<Self> {
         let engine = ferrokit_engines::open(host, PLACEHOLDER_URL)?;
-        let saves = Arc::new(Saves::new(Arc::clone(&engine), None, host));
+        let saves = Arc::new(Saves::new(Arc::clone(&engine), None, host, pool));
         Ok(Self::new(new_store(engine, host, settings), saves))
     }
 
@@ -165,7 +166,7 @@ impl Persistence {
         // An engine in memory may have read its directory, but writes nothing to it.
         let has_files = engine.capabilities().strongest_durability > Durability::Memory;
         let directory = directory_of(&self.settings.engine.to_text()).filter(|_| has_files);
-        let saves = Saves::new(Arc::clone(engine), directory, &self.host);
+        let saves = Saves::new(Arc::clone(engine), directory, &self.host, &self.pool);
         if engine.as_checkpoint().is_some()
             && let Err(error) = saves.check_paths(&self.settings)
         {

@@ -41,6 +41,7 @@ impl Persistence {
         run_setups(&mut store, setups).await?;
         Ok(Self {
             host: self.host.clone(),
+            pool: Arc::clone(&self.pool),
             settings,
             statistics,
             opened: OpenEngine::new(store, Arc::clone(self.saves())).into(),

@@ -3,7 +3,7 @@
 //! Writes are in the engine's log, even with `appendonly no`, so syncing the log saves them. At the
 //! default save points that is all. Other saves also write a checkpoint, which is a directory that
 //! the engine can open. A new checkpoint is written beside the last one and takes its name when it
-//! is complete. Then the last one is removed. One save runs at a time, on a thread of its own.
+//! is complete. Then the last one is removed. One save runs at a time.
 //!
 //! With `appendonly no` and `save ""` writes are not logged. A save that is asked for later saves
 //! them with its checkpoint, for which the engine also writes all its data to its own tables.
@@ -20,9 +20,12 @@ use tokio::sync::oneshot;
 use super::checkpoints::{CheckpointName, unmark};
 use crate::configuration::settings::Settings;
 use crate::configuration::settings::list::SavePoint;
+use crate::system::pool::{Lane, Pool, Task};
 
 /// Seconds before a failed save is tried again.
 const RETRY_SECS: u64 = 5;
+/// One save, and one sync of the log.
+const SAVES: Lane = Lane::new("ferrokit-save", 2);
 
 /// What a save is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +46,7 @@ pub struct Saves {
     /// The engine's directory is known not to be marked as a checkpoint.
     is_unmarked: AtomicBool,
     host: Host,
+    pool: Arc<Pool>,
     state: Mutex<State>,
     /// When the last save was complete, in seconds of Unix time.
     last_at: AtomicU64,
@@ -121,13 +125,19 @@ impl State {
 pub(crate) type Outcome = oneshot::Receiver<Result<()>>;
 
 impl Saves {
-    pub fn new(engine: Arc<dyn KvEngine>, engine_directory: Option<PathBuf>, host: &Host) -> Self {
+    pub fn new(
+        engine: Arc<dyn KvEngine>,
+        engine_directory: Option<PathBuf>,
+        host: &Host,
+        pool: &Arc<Pool>,
+    ) -> Self {
         let now = host.env.clock.now().0 / 1000;
         Self {
             engine,
             engine_directory,
             is_unmarked: AtomicBool::new(false),
             host: host.clone(),
+            pool: Arc::clone(pool),
             state: Mutex::default(),
             last_at: AtomicU64::new(now),
             saved_changes: AtomicU64::new(0),
@@ -197,7 +207,7 @@ impl Saves {
         }
         self.state().rewrites.begin(self.host.env.clock.monotonic());
         let saves = Arc::clone(self);
-        let body = Box::new(move || {
+        let work = move |_| {
             let outcome = saves.host.wait(saves.engine.sync(Durability::Synced));
             saves
                 .state()
@@ -208,8 +218,8 @@ impl Saves {
                 Err(error) => tracing::error!(%error, "appendonly: the log is not on the device"),
             }
             saves.is_log_starting.store(false, Ordering::Relaxed);
-        });
-        if let Err(error) = self.host.env.spawner.spawn("ferrokit-log", body) {
+        };
+        if let Err(error) = self.pool.spawn_blocking(SAVES, work).map(Task::detach) {
             tracing::error!(%error, "appendonly: no thread to bring the log to the device");
             self.state().rewrites.end(self.host.env.clock.monotonic(), End::Failed);
             self.is_log_starting.store(false, Ordering::Relaxed);
@@ -242,13 +252,13 @@ impl Saves {
         state.history_of(purpose).begin(self.host.env.clock.monotonic());
         let saves = Arc::clone(self);
         let name = CheckpointName::new(settings);
-        let body = Box::new(move || {
+        let work = move |_| {
             let outcome = saves.host.wait(saves.take(purpose, &name));
             saves.note(purpose, changes, outcome.as_ref().err());
             // The client that asked may have disconnected.
             let _ = sender.send(outcome);
-        });
-        if let Err(error) = self.host.env.spawner.spawn("ferrokit-checkpoint", body) {
+        };
+        if let Err(error) = self.pool.spawn_blocking(SAVES, work).map(Task::detach) {
             tracing::error!(%error, "no thread for a checkpoint");
             state.running = None;
             state.history_of(purpose).end(self.host.env.clock.monotonic(), End::Failed);

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
+use ferrokit_engine::block_on;
 use ferrokit_engine::{Error, Result};
 use ferrokit_module::{JobBody, Jobs, Module};
 use ferrokit_storage::Host;
@@ -24,8 +25,12 @@ use crate::persistence::opening::{Opening, Wrap};
 use crate::persistence::setups::take_setups;
 use crate::system::allocator;
 use crate::system::descriptors::clients_within_descriptors;
+use crate::system::pool::{Lane, Stop, Task};
 use crate::workers;
 use crate::workers::placement::Placement;
+
+const OPENING: Lane = Lane::new("ferrokit-data", 1);
+const SHUTDOWN: Lane = Lane::new("ferrokit-shutdown", 1);
 
 /// A signal that ends the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,8 +56,8 @@ pub struct Server {
     services: Arc<Services>,
     /// Each worker, with what stops it.
     workers: Vec<(JoinHandle<()>, Arc<Notify>)>,
-    /// The thread that opens the engine and keeps the jobs. It ends when the sender is dropped.
-    keeper: Option<(JoinHandle<()>, oneshot::Sender<()>)>,
+    /// Opens the engine, and keeps the background work until it is stopped.
+    keeper: Option<Task>,
     metrics: Option<MetricsServer>,
     /// Receives the outcome of opening the engine.
     opened: Mutex<Option<oneshot::Receiver<Result<()>>>>,
@@ -119,18 +124,17 @@ impl Server {
 
     fn begin_opening(&mut self, opening: Opening, jobs: JobList) -> Result<()> {
         let (report, opened) = oneshot::channel();
-        let (stop, stopped) = oneshot::channel();
+
         let services = Arc::clone(&self.services);
-        let body = Box::new(move || {
+        let keep = move |stop: Stop| {
             let mut work = BackgroundWork::default();
             let started = services.open(opening).and_then(|()| work.start(&services, jobs));
             // The server may have been dropped.
             _ = report.send(started);
-            _ = stopped.blocking_recv();
+            block_on(stop.requested());
             work.finish();
-        });
-        let thread = self.services.host.env.spawner.spawn("ferrokit-data", body);
-        self.keeper = Some((thread.map_err(|error| Error::io("server.start", error))?, stop));
+        };
+        self.keeper = Some(self.services.pool.spawn_blocking(OPENING, keep)?);
         self.opened = Mutex::new(Some(opened));
         Ok(())
     }
@@ -196,15 +200,8 @@ impl Server {
         }
         // Handing over needs the timers of a runtime, and the caller may be inside another one.
         let services = Arc::clone(&self.services);
-        let (sender, may_end) = oneshot::channel();
-        let body = Box::new(move || {
-            if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build()
-            {
-                _ = sender.send(runtime.block_on(services.prepare_shutdown(*flags)));
-            }
-        });
-        _ = self.services.host.env.spawner.spawn("ferrokit-shutdown", body);
-        self.services.host.wait(may_end).unwrap_or(true)
+        let prepare = async move |_| services.prepare_shutdown(*flags).await;
+        self.services.pool.spawn(SHUTDOWN, prepare).and_then(block_on).unwrap_or(true)
     }
 
     /// Stops accepting, finishes the running commands and closes the engine. If the engine is still
@@ -219,7 +216,7 @@ impl Server {
 
     fn stop_workers(&mut self) {
         self.services.features.iter().rev().for_each(|feature| feature.stop());
-        let keeper = self.keeper.take().map(|(thread, _stop)| thread);
+        let keeper = self.keeper.take().inspect(|keeper| _ = keeper.stop());
         self.workers.iter().for_each(|(_, stop)| stop.notify_one());
         for (thread, _) in self.workers.drain(..) {
             if thread.join().is_err() {
@@ -228,7 +225,7 @@ impl Server {
         }
         // An opening may take long, and is not waited for.
         let keeper = keeper.filter(|_| !self.services.persistence.is_loading());
-        if keeper.is_some_and(|thread| thread.join().is_err()) {
+        if keeper.is_some_and(|keeper| block_on(keeper).is_err()) {
             tracing::error!("the thread that opens the engine panicked");
         }
         self.services
@@ -237,6 +234,7 @@ impl Server {
             .rev()
             .cloned()
             .for_each(|feature| feature.close(&self.services));
+        self.services.pool.shut_down();
         if let Some(metrics) = self.metrics.take() {
             metrics.stop();
         }
@@ -272,24 +270,30 @@ type JobList = Vec<(&'static str, JobBody)>;
 /// What runs beside the workers. The closing of the engine waits for its end.
 #[derive(Default)]
 struct BackgroundWork {
-    threads: Vec<JoinHandle<()>>,
-    jobs: Option<Jobs>,
+    /// These end after `Feature::stop`, and may need the others until then.
+    started: Vec<Task>,
+    jobs: Vec<Task>,
+    module_jobs: Option<Jobs>,
 }
 
 impl BackgroundWork {
-    fn start(&mut self, services: &Arc<Services>, mut jobs: JobList) -> Result<()> {
-        jobs.extend(services.features.iter().cloned().filter_map(|feature| feature.job(services)));
-        jobs.push(services.feeds_job());
-        self.jobs = Some(services.start_jobs(jobs)?);
+    fn start(&mut self, services: &Arc<Services>, module_jobs: JobList) -> Result<()> {
+        self.module_jobs = Some(services.start_jobs(module_jobs)?);
+        self.jobs.push(services.start_relay()?);
         for feature in services.features.iter().cloned() {
-            self.threads.extend(feature.start(services)?);
+            self.jobs.extend(feature.job(services)?);
+        }
+        for feature in services.features.iter().cloned() {
+            self.started.extend(feature.start(services)?);
         }
         Ok(())
     }
 
     fn finish(self) {
         // A panic has been printed by its thread.
-        self.threads.into_iter().for_each(|thread| _ = thread.join());
-        drop(self.jobs);
+        self.started.into_iter().for_each(|task| _ = block_on(task));
+        self.jobs.iter().for_each(|job| _ = job.stop());
+        drop(self.module_jobs);
+        self.jobs.into_iter().for_each(|job| block_on(job.finish()));
     }
 }

@@ -97,10 +97,8 @@ fn serve(program: &dyn Program, line: &cli::CommandLine, modules: Vec<Module>) -
         return Ok(());
     }
     let host = Host::system(config.settings.io_backend())?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Error::io("server.start", error))?;
+    let runtime =
+        crate::system::pool::runtime().map_err(|error| Error::io("server.start", error))?;
     // Signals are handled before the server starts, so that from its first reply on a signal ends
     // it in order.
     let mut signals = {

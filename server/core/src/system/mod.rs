@@ -1,4 +1,4 @@
-//! The process that the server runs in: its memory, its descriptors and its clocks.
+//! The process that the server runs in: its memory, its threads, its descriptors and its clocks.
 
 #[expect(unsafe_code, reason = "the allocator of the process")]
 pub mod allocator;
@@ -6,6 +6,7 @@ pub(crate) mod descriptors;
 mod instance;
 pub(crate) mod lazy_free;
 mod micros_clock;
+pub mod pool;
 pub(crate) mod process;
 mod quiet;
 pub mod rounds;

@@ -1,4 +1,4 @@
-//! [`Assignment`]: one source stream of one pipeline, and what its thread asks of the server.
+//! [`Assignment`]: one source stream of one pipeline, and what its courier asks of the server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,11 +6,11 @@ use std::time::Duration;
 use ferrokit_protocol::shown;
 use ferrokit_redis::streams::BatchLimits;
 use ferrokit_redis::{ClientId, Db, Refusal, Tally};
+use ferrokit_server_core::system::pool::Stop;
 use ferrokit_server_federation::prefixes::Limited;
 use ferrokit_server_replication::state::replicas::Quorum;
 use ferrokit_server_replication::state::stream::changes_of;
 use ferrokit_slots::{Intent, Route, slot_of};
-use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::PipelineServices;
@@ -24,17 +24,16 @@ use crate::pipelines::{sources, targets};
 
 /// An attempt waits so long for replicas.
 pub(super) const REPLICAS_TIME_MAX: Duration = Duration::from_secs(5);
-/// Nothing tells when the server takes writes again, so a thread asks so often.
+/// Nothing tells when the server takes writes again, so a courier asks so often.
 pub(super) const GATE_PERIOD: Duration = Duration::from_millis(20);
 
-/// The work of one thread.
+/// The work of one courier.
 pub(super) struct Assignment {
     pub(super) services: Arc<PipelineServices>,
     pub(super) definition: Arc<Definition>,
     pub(super) source: Vec<u8>,
     pub(super) status: Arc<Status>,
-    /// It is closed when the thread is to end.
-    pub(super) stopped: watch::Receiver<()>,
+    pub(super) stop: Stop,
 }
 
 /// How an attempt has ended, unless it has failed.
@@ -49,16 +48,6 @@ pub(super) enum Ending {
 impl Assignment {
     pub(super) fn db<'d>(&'d self, tally: &'d mut Tally) -> Db<'d> {
         self.services.store().db(self.definition.database, ClientId::default(), tally).unnoticed()
-    }
-
-    /// `None` if the thread is stopped first.
-    pub(super) async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        let mut stopped = self.stopped.clone();
-        tokio::select! {
-            biased;
-            _ = stopped.changed() => None,
-            done = work => Some(done),
-        }
     }
 
     pub(super) fn is_remote(&self, key: &[u8]) -> bool {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use ferrokit_redis::streams::{Backlog, BatchLimits, StreamEntry};
 use ferrokit_redis::{Refusal, Tally};
+use ferrokit_server_core::system::rounds::next_round;
 use ferrokit_sinks::{Batch, Sink};
 use tokio::time::{sleep, timeout};
 
@@ -22,22 +23,16 @@ use crate::pipelines::transform::{Transform, Verdict};
 
 /// Half of what Kafka takes in one request by default, since JSON adds to it.
 const BATCH_BYTES: usize = 512 << 10;
-/// An idle thread looks so often for a change of its source that wakes no waiter, such as a trim.
+/// An idle courier looks so often for a change of its source that wakes no waiter, such as a trim.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 const GAP_ADVICE: &str = "PIPELINE.REWIND or ONGAP CONTINUE accepts the loss";
 
-/// The body of a thread.
-pub(super) fn run(assignment: &Assignment) {
-    let Assignment { status, source, .. } = assignment;
-    match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => {
-            runtime.block_on(Courier::new(assignment).run());
-            // A request that was given up may still wait for its timeout.
-            runtime.shutdown_background();
-            status.set_error(source, None);
-        }
-        Err(error) => _ = status.set_error(source, Some(format!("it cannot start: {error}"))),
+pub(super) async fn run(assignment: &Assignment) {
+    let mut courier = Courier::new(assignment);
+    while Box::pin(courier.attempt()).await.is_some() {
+        next_round().await;
     }
+    assignment.status.set_error(&assignment.source, None);
 }
 
 struct Courier<'c> {
@@ -62,21 +57,17 @@ impl<'c> Courier<'c> {
         }
     }
 
-    async fn run(mut self) {
-        while self.attempt().await.is_some() {}
-    }
-
-    /// `None` if the thread is stopped.
+    /// `None` if the courier is stopped.
     async fn attempt(&mut self) -> Option<()> {
         let assignment = self.assignment;
-        let step = match assignment.unless_stopped(self.prepare()).await? {
+        let step = match assignment.stop.cancels(self.prepare()).await? {
             Ok(step) => step,
             Err(failure) => return self.back_off(&failure).await,
         };
         match self.carry_out(&step).await? {
             Ok(Ending::Committed) => self.note_success(&step),
-            // If the definition has changed, the supervisor ends this thread meanwhile.
-            Ok(_) => assignment.unless_stopped(sleep(GATE_PERIOD)).await?,
+            // If the definition has changed, the supervisor ends this courier meanwhile.
+            Ok(_) => assignment.stop.cancels(sleep(GATE_PERIOD)).await?,
             Err(failure) if self.retries.narrow_down(&step, &failure) => {
                 assignment.status.retries.add(1);
             }
@@ -90,7 +81,7 @@ impl<'c> Courier<'c> {
         assignment.status.retries.add(1);
         assignment.report(Some(&failure.text));
         let random = assignment.services.host.env.random.next_u64();
-        assignment.unless_stopped(sleep(self.retries.next_pause(failure, random))).await
+        assignment.stop.cancels(sleep(self.retries.next_pause(failure, random))).await
     }
 
     fn note_success(&mut self, step: &Step) {
@@ -223,10 +214,10 @@ impl<'c> Courier<'c> {
         transform.apply(entry, &services.settings, &services.scripts, clock).await
     }
 
-    /// `None` if the thread is stopped.
+    /// `None` if the courier is stopped.
     async fn carry_out(&mut self, step: &Step) -> Option<Result<Ending, Failure>> {
         let assignment = self.assignment;
-        match assignment.unless_stopped(self.send(step)).await? {
+        match assignment.stop.cancels(self.send(step)).await? {
             Ok(None) => {}
             Ok(Some(ending)) => return Some(Ok(ending)),
             Err(failure) => return Some(Err(failure)),
@@ -234,14 +225,14 @@ impl<'c> Courier<'c> {
         // A batch that was sent waits for its commit, rather than being sent again.
         loop {
             match assignment.commit(step).await {
-                Ok(Ending::Held) => assignment.unless_stopped(assignment.await_gate()).await?,
+                Ok(Ending::Held) => assignment.stop.cancels(assignment.await_gate()).await?,
                 Ok(ending) => return Some(Ok(ending)),
                 Err(refusal) => {
                     assignment.services.persistence.note_refusal(&refusal);
                     return Some(Err(refusal.into()));
                 }
             }
-            assignment.unless_stopped(sleep(GATE_PERIOD)).await?;
+            assignment.stop.cancels(sleep(GATE_PERIOD)).await?;
         }
     }
 

@@ -1,13 +1,13 @@
-//! Runs the pipelines: a thread for each source stream that this server is the primary of.
+//! Runs the pipelines: a courier for each source stream that this server is the primary of.
 //!
-//! A thread keeps nothing that must last. So a change of a definition, of the role or of the slots
-//! only ends threads and begins others. `docs/design.md` has the design.
+//! A courier keeps nothing that must last. So a change of a definition, of the role or of the slots
+//! only ends couriers and begins others. `docs/design.md` has the design.
 //!
 //! | module | subject |
 //! |---|---|
-//! | `supervisor` | begins and ends the threads, and measures the lag |
-//! | `courier` | the loop of one thread: read, transform, send, commit |
-//! | `assignment` | what a thread asks of the server: permissions, durability, the commit |
+//! | `supervisor` | begins and ends the couriers, and measures the lag |
+//! | `courier` | the loop of one courier: read, transform, send, commit |
+//! | `assignment` | what a courier asks of the server: permissions, durability, the commit |
 //! | `step` | one batch on its way |
 //! | `retry` | what follows a failure |
 //! | `remote` | a stream in another slot |
@@ -30,7 +30,7 @@ use ferrokit_server_replication::state::Replication;
 
 use crate::pipelines::Pipelines;
 
-pub(crate) use supervisor::job;
+pub(crate) use supervisor::supervise;
 
 /// The services of the default tenant, with the features that a delivery meets.
 pub(crate) struct PipelineServices {

@@ -16,7 +16,7 @@ use crate::pipelines::targets;
 
 const REPLY_BYTES_MAX: usize = 64 << 10;
 
-/// The links of one thread to the primaries of its streams.
+/// The links of one courier to the primaries of its streams.
 pub(super) struct Remote<'r> {
     assignment: &'r Assignment,
     cluster: &'r Clustering,

@@ -59,7 +59,7 @@ impl From<ferrokit_sinks::Error> for Failure {
     }
 }
 
-/// What a thread remembers of its failures.
+/// What a courier remembers of its failures.
 pub(super) struct Retries<'r> {
     definition: &'r Definition,
     /// The most entries of the next batch. Halving it finds the entry that a destination refuses.

@@ -1,17 +1,17 @@
-//! [`Supervisor`]: keeps one thread running for each pipeline and source stream of this server.
+//! [`Supervisor`]: keeps one courier running for each pipeline and source stream of this server.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ferrokit_engine::KeyspaceId;
-use ferrokit_module::{Job, JobBody};
 use ferrokit_redis::feeds::Feed;
+use ferrokit_redis::pace::give_way;
 use ferrokit_redis::streams::BatchLimits;
 use ferrokit_redis::{ClientId, Result, Tally};
 use ferrokit_server_cluster::state::owns;
-use tokio::sync::watch;
+use ferrokit_server_core::system::pool::{Lane, Stop, Task};
+use tokio::time::sleep;
 
 use super::assignment::Assignment;
 use super::{PipelineServices, courier};
@@ -24,10 +24,33 @@ const PERIOD: Duration = Duration::from_millis(200);
 const PERIOD_WHILE_ENDING: Duration = Duration::from_millis(2);
 const PERIOD_AFTER_FAILURE: Duration = Duration::from_secs(10);
 
-/// The supervisor as a job. It ends before the engine is closed.
-pub(crate) fn job(services: Arc<PipelineServices>) -> (&'static str, JobBody) {
-    let supervisor = Supervisor { services, threads: BTreeMap::new(), measured_at: None };
-    ("ferrokit-pipelines", Box::new(move |job| Box::pin(supervisor.run(job))))
+/// Apart from all other work, because pipelines run the code of users.
+const COURIERS: Lane = Lane::new("ferrokit-pipeline", 8);
+
+pub(crate) async fn supervise(services: Arc<PipelineServices>, stop: Stop) {
+    let store = services.store();
+    let mut supervisor = Supervisor {
+        services: Arc::clone(&services),
+        couriers: BTreeMap::new(),
+        measured_at: None,
+    };
+    let mut wake_ups = 0;
+    while !stop.is_requested() {
+        let pause = supervisor.adjust().await.unwrap_or_else(|refusal| {
+            tracing::error!(%refusal, "the definitions of the pipelines cannot be read");
+            Some(PERIOD_AFTER_FAILURE)
+        });
+        tokio::select! {
+            count = store.woken(wake_ups) => wake_ups = count,
+            () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
+            () = stop.requested() => {}
+        }
+        give_way().await;
+    }
+    supervisor.couriers.values().for_each(|courier| _ = courier.task.stop());
+    for courier in supervisor.couriers.into_values() {
+        courier.task.finish().await;
+    }
 }
 
 /// The name of a pipeline, and the key of one of its sources.
@@ -35,31 +58,16 @@ type Place = (String, Vec<u8>);
 
 struct Supervisor {
     services: Arc<PipelineServices>,
-    threads: BTreeMap<Place, Thread>,
+    couriers: BTreeMap<Place, Running>,
     measured_at: Option<Duration>,
 }
 
-struct Thread {
+struct Running {
     definition: Arc<Definition>,
-    /// Dropping it stops the thread.
-    stop: Option<watch::Sender<()>>,
-    handle: JoinHandle<()>,
+    task: Task,
 }
 
 impl Supervisor {
-    async fn run(mut self, mut job: Job<'_>) {
-        while !job.is_stopping() {
-            let pause = self.adjust().await.unwrap_or_else(|refusal| {
-                tracing::error!(%refusal, "the definitions of the pipelines cannot be read");
-                Some(PERIOD_AFTER_FAILURE)
-            });
-            job.idle(pause).await;
-        }
-        self.threads.values_mut().for_each(|thread| thread.stop = None);
-        // A panic has been printed by its thread.
-        self.threads.into_values().for_each(|thread| _ = thread.handle.join());
-    }
-
     /// Returns when to look again. A server without pipelines does not look.
     async fn adjust(&mut self) -> Result<Option<Duration>> {
         let services = Arc::clone(&self.services);
@@ -75,19 +83,19 @@ impl Supervisor {
             let keys = self.served_sources(&feeds, definition).into_iter();
             wanted.extend(keys.map(|key| ((definition.name.clone(), key), definition)));
         }
-        self.threads.retain(|_, thread| !thread.handle.is_finished());
+        self.couriers.retain(|_, courier| !courier.task.reap());
         let mut is_any_ending = false;
-        for (place, thread) in &mut self.threads {
-            // The successor waits for the end of this thread, so that their batches do not mix.
-            if wanted.remove(place) != Some(&thread.definition) {
-                is_any_ending |= thread.stop.take().is_some();
+        for (place, courier) in &mut self.couriers {
+            // The successor waits for the end of this courier, so that their batches do not mix.
+            if wanted.remove(place) != Some(&courier.definition) {
+                is_any_ending |= courier.task.stop();
             }
         }
         for (place, definition) in wanted {
             self.begin(place, definition);
         }
         self.measure(&catalog, &feeds).await;
-        let has_work = has_any || !self.threads.is_empty();
+        let has_work = has_any || !self.couriers.is_empty();
         Ok(has_work.then_some(if is_any_ending { PERIOD_WHILE_ENDING } else { PERIOD }))
     }
 
@@ -104,23 +112,21 @@ impl Supervisor {
     }
 
     fn begin(&mut self, place: Place, definition: &Arc<Definition>) {
-        let (stop, stopped) = watch::channel(());
-        let assignment = Assignment {
-            services: Arc::clone(&self.services),
-            definition: Arc::clone(definition),
-            source: place.1.clone(),
-            status: self.services.pipelines.status(&definition.name),
-            stopped,
+        let services = Arc::clone(&self.services);
+        let assigned = Arc::clone(definition);
+        let source = place.1.clone();
+        let status = services.pipelines.status(&definition.name);
+        let work = async move |stop| {
+            courier::run(&Assignment { services, definition: assigned, source, status, stop }).await
         };
-        let body = Box::new(move || courier::run(&assignment));
-        match self.services.host.env.spawner.spawn("ferrokit-pipeline", body) {
-            Ok(handle) => {
+        match self.services.pool.spawn(COURIERS, work) {
+            Ok(task) => {
                 let definition = Arc::clone(definition);
-                self.threads.insert(place, Thread { definition, stop: Some(stop), handle });
+                self.couriers.insert(place, Running { definition, task });
             }
             Err(error) => {
                 let status = self.services.pipelines.status(&definition.name);
-                status.set_error(&place.1, Some(format!("no thread can be started: {error}")));
+                status.set_error(&place.1, Some(format!("it cannot start: {error}")));
             }
         }
     }

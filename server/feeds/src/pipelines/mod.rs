@@ -39,7 +39,7 @@ use ferrokit_sinks::Declaration;
 use self::catalog::Catalog;
 use self::status::Status;
 
-/// What the commands and the threads of pipelines share. No lock is held with another.
+/// What the commands and the tasks of pipelines share. No lock is held with another.
 #[derive(Default)]
 pub(crate) struct Pipelines {
     /// The destinations outside the server that pipelines may use.

@@ -1,4 +1,4 @@
-//! Opens the region of a primary, runs it on a thread of its own, and closes it.
+//! Opens the region of a primary, runs it, and closes it.
 //!
 //! The writes of clients are held from before the store becomes a primary until its region is open.
 //! If that fails, a store with a region's record refuses the writes of shared keys by itself.
@@ -17,22 +17,25 @@ pub(crate) use accepting::accept;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use ferrokit_engine::block_on;
 use ferrokit_engine::{Error, ErrorKind, KeyspaceId, Result};
 use ferrokit_redis::{ClientId, Refusal, Store, Tally};
 use ferrokit_regions::{Options, Region, check_shareable};
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::session::Arrival;
 use ferrokit_server_core::system::lock;
+use ferrokit_server_core::system::pool::{Lane, Stop};
 use ferrokit_server_replication::state::role::Renewal;
-use tokio::sync::{Notify, mpsc};
-use tokio::task::{LocalSet, spawn_local};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
 use self::site::OwnSite;
 use crate::state::options::{self, OPERATION};
 use crate::state::{OpenRegion, Regions};
 
-/// Connections on their way to the thread of the region. Further ones are closed.
+/// Connections on their way to the region. Further ones are closed.
 const ARRIVALS_MAX: usize = 1024;
+const LINKS: Lane = Lane::new("ferrokit-region", 1);
 
 fn error_of(refusal: Refusal) -> Error {
     refusal.into_error(OPERATION)
@@ -96,32 +99,28 @@ fn open(services: &Arc<RegionServices>) -> Result<()> {
     let regions = &services.regions;
     let replication = &services.regions.replication;
     let store = services.store();
-    let mut thread = lock(&regions.thread);
+    let mut task = lock(&regions.task);
     let takes_writes =
         !store.is_replica() && !ferrokit_engines::is_read_only(&**store.own_engine());
-    if thread.is_some() || !takes_writes || replication.role.is_stopping() {
+    if task.is_some() || !takes_writes || replication.role.is_stopping() {
         return Ok(());
     }
     let Some(options) = host.wait(options::resolve(settings, store))? else {
         return host.wait(make_plain(services)).map_err(error_of);
     };
     let name = options.name.clone();
-    let failed = |error| Error::io(OPERATION, error);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(failed)?;
-    let Some(region) = runtime.block_on(open_unless_stopped(services, options))? else {
+    let shared = Arc::clone(services);
+    let opening = async move |_| open_unless_stopped(&shared, options).await;
+    let Some(region) = host.wait(services.pool.spawn(LINKS, opening)?)?? else {
         return Ok(());
     };
     let (arrivals, arrived) = mpsc::channel(ARRIVALS_MAX);
     let run = replication.role.order().number;
-    let open = Arc::new(OpenRegion { region, name, run, arrivals, stop: Notify::new() });
-    let work = serve(Arc::clone(services), Arc::clone(&open), arrived);
-    let body = Box::new(move || {
-        LocalSet::new().block_on(&runtime, Box::pin(work));
-        // Resolving a name cannot be interrupted.
-        runtime.shutdown_background();
-    });
-    *thread = Some(host.env.spawner.spawn("ferrokit-region", body).map_err(failed)?);
+    let open = Arc::new(OpenRegion { region, name, run, arrivals });
+    let shared = Arc::clone(services);
+    let served = Arc::clone(&open);
+    let work = async move |stop| Box::pin(serve(shared, served, arrived, stop)).await;
+    *task = Some(services.pool.spawn(LINKS, work)?);
     tracing::info!(region = open.name, "the region is open");
     regions.open.store(Some(open));
     // CONFIG SET may have come meanwhile.
@@ -174,31 +173,29 @@ async fn serve(
     services: Arc<RegionServices>,
     open: Arc<OpenRegion>,
     mut arrived: mpsc::Receiver<Arrival>,
+    stop: Stop,
 ) {
+    let mut links = JoinSet::new();
     let accepting = async {
         while let Some(arrival) = arrived.recv().await {
-            spawn_local(accepting::serve(Arc::clone(&services), Arc::clone(&open), arrival));
+            while links.try_join_next().is_some() {}
+            links.spawn_local(accepting::serve(Arc::clone(&services), Arc::clone(&open), arrival));
         }
     };
     let closing = async {
-        tokio::select! {
-            () = accepting => {}
-            () = open.stop.notified() => {}
-        }
+        stop.cancels(accepting).await;
         open.region.close().await;
     };
     tokio::join!(open.region.run(), closing);
+    links.shutdown().await;
 }
 
 /// Ends the links, and waits for their last write. The writes of clients are still captured.
 pub(crate) fn close(regions: &Regions) {
-    let mut thread = lock(&regions.thread);
+    let mut task = lock(&regions.task);
     regions.set_failure(None);
     let Some(open) = regions.open.swap(None) else { return };
-    open.stop.notify_one();
-    if thread.take().is_some_and(|thread| thread.join().is_err()) {
-        tracing::error!("the thread of the region panicked");
-    }
+    task.take().into_iter().for_each(|task| block_on(task.finish()));
     tracing::info!(region = open.name, "the region is closed");
 }
 

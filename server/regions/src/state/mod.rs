@@ -8,7 +8,7 @@
 //! | [`addresses`] | where other regions dial the servers of this one |
 //! | [`figures`] | the numbers of INFO and of the metrics |
 //!
-//! Lock order: `thread`, then any other lock.
+//! Lock order: `task`, then any other lock.
 
 pub(crate) mod addresses;
 pub(crate) mod figures;
@@ -16,7 +16,6 @@ pub mod options;
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -25,10 +24,11 @@ use ferrokit_regions::Region;
 use ferrokit_server_core::commands::session::Arrival;
 use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::system::lock;
+use ferrokit_server_core::system::pool::Task;
 use ferrokit_server_replication::state::Replication;
 use ferrokit_server_replication::state::role::{Order, Renewal};
 use ferrokit_slots::Gate;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 
 pub(crate) const NO_PRIMARY: Refusal =
     Refusal::text("ERR this server is not a primary now, and only primaries link regions");
@@ -41,8 +41,8 @@ pub struct Regions {
     pub(crate) gate: Option<Arc<Gate>>,
     /// Present while the server is a primary of a region.
     pub open: ArcSwapOption<OpenRegion>,
-    /// The thread of the open region. Held while a region is opened or closed.
-    pub(crate) thread: Mutex<Option<JoinHandle<()>>>,
+    /// The task of the open region. Held while a region is opened or closed.
+    pub(crate) task: Mutex<Option<Task>>,
     /// Why a primary has not opened its region.
     failure: Mutex<Option<String>>,
     /// This server's end of a connection to another server.
@@ -56,7 +56,6 @@ pub struct OpenRegion {
     /// The number of the order to lead. A position means nothing in another run.
     pub(crate) run: u64,
     pub(crate) arrivals: mpsc::Sender<Arrival>,
-    pub(crate) stop: Notify,
 }
 
 /// What REGION WAIT waits for.
@@ -74,7 +73,7 @@ impl Regions {
             replication,
             gate,
             open: Default::default(),
-            thread: Mutex::default(),
+            task: Mutex::default(),
             failure: Mutex::default(),
             own_ip: Mutex::default(),
         }

@@ -16,6 +16,7 @@ use ferrokit_server_core::clients::client::{Client, Endpoints};
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::importing::Import;
 use ferrokit_server_core::scripts;
+use ferrokit_server_core::system::pool;
 
 use super::runner::{Ran, Runner};
 
@@ -86,7 +87,7 @@ pub struct Replay<'r> {
 
 impl<'r> Replay<'r> {
     pub fn begin(services: &'r Arc<Services>) -> Result<Self> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+        let runtime = pool::runtime();
         let runtime = runtime.map_err(|error| Error::io(OPERATION, error))?;
         let _applier = Applier::begin();
         services.host.wait(services.store().become_replica());

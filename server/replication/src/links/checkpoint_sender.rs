@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ferrokit_server_core::persistence::frozen::Frozen;
+use ferrokit_server_core::persistence::frozen::{COPIES, Frozen};
 use ferrokit_storage::OpenMode;
 use ferrokit_storage::atomic_file::join;
 use tokio::sync::mpsc;
@@ -38,11 +38,11 @@ pub(super) async fn send(
     let (sender, mut parts) = mpsc::channel(2);
     let shared = Arc::clone(services);
     let client = outlet.replica.client.id;
-    let reading = tokio::task::spawn_blocking(move || {
+    let reading = services.pool.spawn_blocking(COPIES, move |_| {
         let frozen = Frozen::begin(&shared.persistence, client)?;
         frozen.take()?;
         read_directory(&shared, &frozen.path, "", &sender)
-    });
+    })?;
     loop {
         match tokio::time::timeout(HEARTBEAT_TIME, parts.recv()).await {
             Ok(Some((path, bytes))) => {
@@ -52,7 +52,7 @@ pub(super) async fn send(
             Err(_) => outlet.send(FromPrimary::Heartbeat { wants_sync: false }).await?,
         }
     }
-    reading.await.map_err(|error| Fault::passing(error.to_string()))??;
+    reading.await??;
     outlet.send(FromPrimary::Swept(0)).await?;
     std::future::pending().await
 }

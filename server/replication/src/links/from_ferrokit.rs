@@ -9,7 +9,6 @@ use std::time::Duration;
 use ferrokit_engine::{ChangePosition, CommitTicket, Durability, ErrorKind, Op};
 use ferrokit_redis::{Refusal, Store};
 use ferrokit_server_core::clients::pubsub::Kind;
-use ferrokit_server_core::scripts;
 
 use super::channel::{Channel, HEARTBEAT_TIME};
 use super::fault::{Fault, Result};
@@ -333,11 +332,7 @@ impl<'f, 'l> Follower<'f, 'l> {
         };
         // A failure may have come after a change of the libraries.
         if applied.as_ref().map_or(true, |it| it.has_changed_libraries) {
-            services.host.wait(scripts::reload(
-                &services.scripts,
-                services.store(),
-                &services.host,
-            ))?;
+            services.host.wait(services.reload_libraries())?;
         }
         let applied = match applied {
             Err(Refusal::Engine(error)) if error.kind() == ErrorKind::NotFound => {

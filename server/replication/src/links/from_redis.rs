@@ -14,6 +14,7 @@ use ferrokit_redis::{Store, Tally};
 use ferrokit_server_core::commands::importing;
 use ferrokit_server_core::configuration::config::AppendFsync;
 use ferrokit_server_core::persistence::shard_file::ShardFields;
+use ferrokit_server_core::system::pool;
 
 use super::fault::{Fault, Result};
 use super::full_sync::FullSync;
@@ -56,7 +57,7 @@ pub(super) fn follow(mut link: Link<'_>, own: &Incumbent, start: RedisStart) -> 
     let role = &services.replication.role;
     role.change_link(link.order, |status| status.stream = Some(stream));
     role.note_connected(link.order);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    let runtime = pool::runtime()?;
     let _inside = runtime.enter();
     let mut runner = Runner::new(services, link.client.clone(), database);
     let Err(fault) = runtime.block_on(run_commands(&mut link, &mut runner, &mut offset));

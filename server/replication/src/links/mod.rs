@@ -52,6 +52,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::system::pool::Lane;
 
 use crate::state::Replication;
 
@@ -78,3 +79,9 @@ impl ReplicationServices {
         Arc::new(Self { core: Arc::clone(server), replication: Arc::clone(replication) })
     }
 }
+
+/// Carries out the orders, and applies what a primary sends.
+pub(crate) const ROLE: Lane = Lane::new("ferrokit-role", 1);
+/// An attempt that was given up keeps its thread until its timeout.
+const DIALING: Lane = Lane::new("ferrokit-connect", 32);
+const SENDERS: Lane = Lane::new("ferrokit-sender", 4);

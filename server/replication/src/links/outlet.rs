@@ -167,6 +167,8 @@ impl<'o> Outlet<'o> {
             buffer.clear();
             buffer.shrink_to(BUFFER_BYTES_KEPT);
         }
+        // A full sync must not hold up the other replicas of this thread.
+        ferrokit_redis::pace::give_way().await;
         Ok(())
     }
 

@@ -5,7 +5,6 @@ use ferrokit_redis::rdb;
 use ferrokit_server_core::clients::client::ClientFlags;
 use ferrokit_server_core::clients::wait_state::Unblocking;
 use ferrokit_server_core::configuration::settings::primary::Primary;
-use ferrokit_server_core::scripts;
 
 use super::ReplicationServices;
 use crate::state::lineage::Cause;
@@ -54,7 +53,7 @@ pub(super) async fn promote(services: &ReplicationServices) -> Result<()> {
     if role.is_loading() {
         tracing::warn!("promoted during a full sync: its part of the data is dropped");
         recovery::drop_partial_data(store).await?;
-        scripts::reload(&services.scripts, store, &services.host).await?;
+        services.reload_libraries().await?;
         services.tenants.load(store).await?;
         role.set_loading(false);
     }

@@ -16,9 +16,10 @@ use ferrokit_redis::{KeySet, Store, Transaction};
 use ferrokit_server_core::clients::client::{Client, Ending};
 use ferrokit_server_core::commands::importing::file_error;
 use ferrokit_server_core::network::transport::Transport;
-use ferrokit_server_core::persistence::frozen::Frozen;
+use ferrokit_server_core::persistence::frozen::{COPIES, Frozen, ScratchFile};
 use ferrokit_server_core::persistence::opening::PLACEHOLDER_URL;
 use ferrokit_server_core::persistence::shard_file::{ShardFields, TenantFields};
+use ferrokit_server_core::system::pool::Stop;
 use ferrokit_server_core::tenants::{Catalog, Tenant};
 use tokio::io::AsyncWriteExt;
 
@@ -42,10 +43,12 @@ pub(super) async fn send(
     let shared = Arc::clone(services);
     let id = client.id;
     let names_slots = introduction.wanted_slots.is_some();
-    let mut making = tokio::task::spawn_blocking(move || make_file(&shared, id, &introduction));
+    let mut making = services
+        .pool
+        .spawn_blocking(COPIES, move |stop| make_file(&shared, id, &introduction, &stop))?;
     let made = loop {
         match tokio::time::timeout(KEEP_ALIVE_TIME, &mut making).await {
-            Ok(made) => break made.map_err(|error| Fault::passing(error.to_string()))?,
+            Ok(made) => break made?,
             Err(_) => write(services, &mut transport, client, b"\n").await?,
         }
     };
@@ -104,6 +107,7 @@ fn make_file(
     services: &ReplicationServices,
     client: u64,
     said: &Introduction,
+    stop: &Stop,
 ) -> Result<(File, SlotSet)> {
     let has_only_functions = said.wants_only_functions;
     let view = view_for(services, said)?.filter(|_| !has_only_functions);
@@ -135,17 +139,9 @@ fn make_file(
     let source = if has_only_functions { services.store() } else { &store };
     let libraries = host.wait(source.libraries()).map_err(|it| it.into_error(OPERATION))?;
     let libraries: Vec<&[u8]> = libraries.iter().map(Vec::as_slice).collect();
-    let path = frozen.scratch_path();
+
     let save = |store: &Store, format| {
-        let failed = |error| RdbError::Io { offset: 0, error };
-        let mut options = File::options();
-        let mut file = options
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .open(&path)
-            .map_err(failed)?;
+        let mut file = frozen.scratch_file(stop)?;
         let options = SaveOptions {
             format,
             keeps_module_values: true,
@@ -177,7 +173,7 @@ fn make_file(
     for tenant in catalog.all() {
         host.wait(append_tenant(&mut file, &store, &tenant, &extent))?;
     }
-    Ok((file, extent.slots))
+    Ok((file.file, extent.slots))
 }
 
 /// Takes a checkpoint in which no tenant is within a commit of several batches. Only the tenants that
@@ -201,7 +197,7 @@ fn take_with_tenants(services: &ReplicationServices, frozen: &Frozen<'_>) -> Res
 }
 
 async fn append_tenant(
-    file: &mut File,
+    file: &mut ScratchFile<'_>,
     whole: &Store,
     tenant: &Tenant,
     extent: &FileExtent,

@@ -1,4 +1,4 @@
-//! Serves one replica, on a thread of its own.
+//! Serves one replica.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use ferrokit_engine::{ChangePosition, Changes, DeltaBatch, DeltaFeed};
 use ferrokit_server_core::clients::client::{Client, ClientFlags, Ending};
 use ferrokit_server_core::commands::session::Arrival;
 use ferrokit_server_core::network::transport::Transport;
+use ferrokit_server_core::system::pool::Task;
 use tokio::io::{AsyncReadExt, ReadHalf};
 
 use super::fault::{Fault, Result};
@@ -36,35 +37,27 @@ pub(crate) fn take_over(
     if !introduction.takes_tenants && services.tenants.count() > 0 {
         tracing::warn!(client = %client.peer, "Redis and RDB files get only the default tenant");
     }
-    let spawner = &services.host.env.spawner;
+    let pool = &services.pool;
     let services = Arc::clone(services);
-    let body = move || {
+    let work = async move |_| {
         let replica = client.peer.clone();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let served = runtime.map_err(Fault::from).and_then(|runtime| {
-            let _inside = runtime.enter();
+        let serving = async {
             let transport = transport.attach()?;
             if introduction.wants_file {
-                return runtime.block_on(rdb_sender::send(
-                    &services,
-                    transport,
-                    &client,
-                    introduction,
-                ));
+                rdb_sender::send(&services, transport, &client, introduction).await
+            } else if introduction.is_ferrokit {
+                serve(&services, transport, client, &introduction).await.map(drop)
+            } else {
+                to_redis::serve(&services, transport, client, &introduction).await.map(drop)
             }
-            if !introduction.is_ferrokit {
-                let serving = to_redis::serve(&services, transport, client, &introduction);
-                return runtime.block_on(serving).map(drop);
-            }
-            runtime.block_on(serve(&services, transport, client, &introduction)).map(drop)
-        });
-        match served {
+        };
+        match Box::pin(serving).await {
             Ok(()) => tracing::info!(client = %replica, "an RDB file was sent"),
             Err(fault) => tracing::info!(%replica, %fault, "a replica is disconnected"),
         }
         drop(connection);
     };
-    if let Err(error) = spawner.spawn("ferrokit-sender", Box::new(body)) {
+    if let Err(error) = pool.spawn(super::SENDERS, work).map(Task::detach) {
         tracing::warn!(%error, "a replica cannot be served");
     }
 }

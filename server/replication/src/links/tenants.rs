@@ -9,7 +9,6 @@ use ferrokit_engine::Result;
 use ferrokit_redis::Store;
 use ferrokit_redis::replica::{Applied, PositionRecord, TenantChanges};
 use ferrokit_server_core::commands::Services;
-use ferrokit_server_core::scripts;
 
 const CLOSING_POLL_TIME: Duration = Duration::from_millis(2);
 
@@ -72,7 +71,7 @@ pub(super) async fn exchange(
 
 /// The library of one tenant must not stop the writes of all.
 pub async fn reload_functions(services: &Services) {
-    if let Err(error) = scripts::reload(&services.scripts, services.store(), &services.host).await {
+    if let Err(error) = services.reload_libraries().await {
         let tenant = services.tenant().map(|tenant| &*tenant.name);
         tracing::error!(tenant, %error, "the new functions of a tenant do not load");
         services.scripts.libraries.store(Default::default());

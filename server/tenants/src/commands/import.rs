@@ -15,15 +15,17 @@ use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::declaring::Group;
 use ferrokit_server_core::commands::importing::Import;
 use ferrokit_server_core::persistence::file_reader::FileReader;
+use ferrokit_server_core::system::pool::Lane;
 use ferrokit_server_replication::state::role::{Order, Role};
 use ferrokit_storage::atomic_file::join;
-use tokio::sync::oneshot;
 
 use super::share::Share;
 use super::{Peers, WRITES, check_replicas};
 use crate::importing::TenantImport;
 
 const OPERATION: &str = "import";
+/// Imports take turns in any case.
+const IMPORTS: Lane = Lane::new("ferrokit-import", 4);
 const READ_BYTES: usize = 256 << 10;
 
 pub(super) fn declare(group: &mut Group<'_>, peers: &Peers) {
@@ -55,10 +57,8 @@ async fn import(cx: &mut Context<'_>, peers: &Peers) -> Outcome {
     check_replicas(peers)?;
     let peers = peers.clone();
     let services = Arc::clone(cx.services);
-    let (sender, outcome) = oneshot::channel();
-    let body = Box::new(move || _ = sender.send(load(&services, &peers, &job, &name)));
-    let spawned = cx.services.host.env.spawner.spawn("ferrokit-import", body);
-    spawned.map_err(|error| Error::io(OPERATION, error))?;
+    let outcome =
+        cx.services.pool.spawn_blocking(IMPORTS, move |_| load(&services, &peers, &job, &name))?;
     // The import may take long, and a succession would wait for the pass.
     cx.session.routing.end();
     let outcome = outcome.await;

@@ -12,6 +12,7 @@ use ferrokit_server_core::clients::client::Ending;
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::tenancy::{Tenancy, WakeCall};
 use ferrokit_server_core::statistics::counters::Rates;
+use ferrokit_server_core::system::pool::Task;
 use ferrokit_server_core::tenants::Tenant;
 use tokio::time::{sleep, timeout};
 
@@ -33,17 +34,17 @@ pub(super) async fn answer(hosting: Rc<Hosting>, WakeCall { tenant, answer }: Wa
     let opened = open(&hosting, &tenant).await;
     drop(transition);
     _ = answer.send(opened.as_ref().map(|it| Arc::clone(&it.0)).map_err(Refusal::clone));
-    if let Ok((services, waiting_jobs)) = opened
+    if let Ok((services, relay, waiting_jobs)) = opened
         && let Some(tenancy) = &services.tenancy
     {
         let services = &services;
-        Keeper { hosting: &hosting, services, tenancy }.run(waiting_jobs).await;
+        Keeper { hosting: &hosting, services, tenancy }.run(relay, waiting_jobs).await;
     }
 }
 
 type JobList = Vec<(&'static str, JobBody)>;
 
-async fn open(hosting: &Hosting, tenant: &Arc<Tenant>) -> Result<(Arc<Services>, JobList)> {
+async fn open(hosting: &Hosting, tenant: &Arc<Tenant>) -> Result<(Arc<Services>, Task, JobList)> {
     let server = &hosting.server;
     if tenant.is_dropped() || server.awake_tenants.on(tenant.partition).is_some() {
         return Err(Refusal::text("TRYAGAIN The tenant is being replaced"));
@@ -53,10 +54,11 @@ async fn open(hosting: &Hosting, tenant: &Arc<Tenant>) -> Result<(Arc<Services>,
     let (services, jobs) = opened.inspect_err(|error| {
         tracing::error!(tenant = &*tenant.name, %error, "the tenant cannot be opened");
     })?;
+    let relay = services.start_relay()?;
     server.awake_tenants.insert(tenant, Arc::clone(&services));
     // A change of the parameters before this moment has not found it.
     services.refresh_tenant();
-    Ok((services, jobs))
+    Ok((services, relay, jobs))
 }
 
 struct Keeper<'k> {
@@ -66,7 +68,7 @@ struct Keeper<'k> {
 }
 
 impl Keeper<'_> {
-    async fn run(&self, mut waiting_jobs: JobList) {
+    async fn run(&self, relay: Task, mut waiting_jobs: JobList) {
         let tenant = &self.tenancy.tenant;
         let mut jobs = None;
         loop {
@@ -87,6 +89,7 @@ impl Keeper<'_> {
                 self.hosting
                     .has_unsaved_sleepers
                     .update(|has| has || tenant.is_unsaved() && !tenant.is_dropped());
+                relay.finish().await;
                 drop(jobs);
                 // It only closes the view, so that nothing can write beside the tenant's next store.
                 _ = self.services.persistence.engine().close().await;
@@ -108,9 +111,7 @@ impl Keeper<'_> {
             if earlier != definition {
                 self.services.refresh_tenant();
             }
-            let needs_jobs = has_indexes
-                || self.tenancy.needs_jobs.load(Ordering::Relaxed)
-                || self.services.store().is_recording();
+            let needs_jobs = has_indexes || self.tenancy.needs_jobs.load(Ordering::Relaxed);
             if needs_jobs && !waiting_jobs.is_empty() {
                 *jobs = self.start(std::mem::take(waiting_jobs));
             }

@@ -1,4 +1,4 @@
-//! The thread that wakes tenants, does their periodic work, and removes the dropped ones.
+//! The task that wakes tenants, does their periodic work, and removes the dropped ones.
 //!
 //! | module | subject |
 //! |---|---|
@@ -15,13 +15,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_module::{Job, JobBody, Module};
+use ferrokit_module::Module;
 use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::system::pool::{Lane, Stop, retry};
 use ferrokit_server_core::system::rounds::next_round;
-use tokio::task::{JoinSet, LocalSet, spawn_local};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// The pause after a failure, and between two looks at what rings no bell.
+/// Apart from the relays, because a login waits for it.
+pub(crate) const LANE: Lane = Lane::new("ferrokit-tenants", 1);
+/// The pause between two looks at what rings no bell.
 const RETRY_TIME: Duration = Duration::from_secs(1);
 /// For so long the scripts of tenants may hold up the applier, or a change of the role.
 const STALL_TIME_MAX: Duration = Duration::from_secs(5);
@@ -47,46 +50,35 @@ impl Hosting {
     }
 }
 
-pub(crate) fn job(server: Arc<Services>, modules: Vec<fn() -> Module>) -> (&'static str, JobBody) {
-    let body: JobBody = Box::new(move |mut job| {
-        Box::pin(async move {
-            let mut news = server.tenants.subscribe();
-            let catalog = &server.tenants;
-            let is_needed =
-                news.wait_for(|()| catalog.count() > 0 || !catalog.removals().is_empty());
-            if job.wait_for(is_needed).await.is_none() {
-                return drop(server.awake_tenants.take_calls());
-            }
-            let hosting = Rc::new(Hosting {
-                server,
-                modules,
-                lingering: Cell::new(0),
-                has_unsaved_sleepers: Cell::new(false),
-                is_stopping: Cell::new(false),
-            });
-            match tokio::runtime::Builder::new_current_thread().enable_time().build() {
-                Ok(runtime) => LocalSet::new().block_on(&runtime, run(&hosting, job)),
-                Err(error) => {
-                    tracing::error!(%error, "the tenants have no runtime; stopping");
-                    hosting.server.instance.request_shutdown();
-                }
-            }
-            hosting.server.awake_tenants.clear();
-        })
+pub(crate) async fn run(server: Arc<Services>, modules: Vec<fn() -> Module>, stop: Stop) {
+    let catalog = &server.tenants;
+    let mut news = catalog.subscribe();
+    let is_needed = news.wait_for(|()| catalog.count() > 0 || !catalog.removals().is_empty());
+    if stop.cancels(is_needed).await.is_none() {
+        return drop(server.awake_tenants.take_calls());
+    }
+    let hosting = Rc::new(Hosting {
+        server,
+        modules,
+        lingering: Cell::new(0),
+        has_unsaved_sleepers: Cell::new(false),
+        is_stopping: Cell::new(false),
     });
-    ("ferrokit-tenants", body)
+    answer_calls(&hosting, &stop).await;
+    hosting.server.awake_tenants.clear();
 }
 
-async fn run(hosting: &Rc<Hosting>, mut job: Job<'_>) {
+async fn answer_calls(hosting: &Rc<Hosting>, stop: &Stop) {
     let server = &hosting.server;
     let Some(mut calls) = server.awake_tenants.take_calls() else { return };
-    spawn_local(count_data(Arc::clone(server)));
-    spawn_local(end_stalling_scripts(Arc::clone(server)));
-    spawn_local(removing::clear_dropped(Rc::clone(hosting)));
-    spawn_local(removing::erase_cleared(Rc::clone(hosting)));
-    spawn_local(saving::save_sleepers_for_ever(Rc::clone(hosting)));
+    let mut chores = JoinSet::new();
+    chores.spawn_local(count_data(Arc::clone(server)));
+    chores.spawn_local(end_stalling_scripts(Arc::clone(server)));
+    chores.spawn_local(removing::clear_dropped(Rc::clone(hosting)));
+    chores.spawn_local(removing::erase_cleared(Rc::clone(hosting)));
+    chores.spawn_local(saving::save_sleepers_for_ever(Rc::clone(hosting)));
     let mut keepers = JoinSet::new();
-    while let Some(Some(call)) = job.wait_for(calls.recv()).await {
+    while let Some(Some(call)) = stop.cancels(calls.recv()).await {
         while keepers.try_join_next().is_some() {}
         keepers.spawn_local(keeper::answer(Rc::clone(hosting), call));
     }
@@ -103,20 +95,16 @@ async fn run(hosting: &Rc<Hosting>, mut job: Job<'_>) {
         while keepers.join_next().await.is_some() {}
     };
     _ = timeout(grace.saturating_add(RETRY_TIME), all_ended).await;
+    chores.shutdown().await;
+    keepers.shutdown().await;
 }
 
 /// Has the engine count its data, so that the bytes of idle tenants are known too.
 async fn count_data(server: Arc<Services>) {
     let Some(inventory) = server.persistence.engine().as_inventory() else { return };
-    loop {
-        match inventory.count().await {
-            Ok(true) => return,
-            Ok(false) => next_round().await,
-            Err(error) => {
-                tracing::warn!(%error, "the data of the tenants cannot be counted");
-                sleep(10 * RETRY_TIME).await;
-            }
-        }
+    let consequence = "the data of the tenants cannot be counted";
+    while !retry(&server.host.env, consequence, async || inventory.count().await).await {
+        next_round().await;
     }
 }
 

@@ -8,6 +8,7 @@ use ferrokit_engine::PartitionId;
 use ferrokit_module::Site;
 use ferrokit_redis::Result;
 use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::system::pool::retry;
 use ferrokit_server_core::tenants::{Removal, erasures};
 use tokio::time::{sleep, timeout};
 
@@ -16,13 +17,12 @@ use super::{Hosting, RETRY_TIME};
 pub(super) async fn clear_dropped(hosting: Rc<Hosting>) {
     let mut news = hosting.server.tenants.subscribe();
     loop {
-        match clear_step(&hosting).await {
-            Ok(true) => _ = news.changed().await,
-            Ok(false) => _ = timeout(RETRY_TIME / 10, news.changed()).await,
-            Err(refusal) => {
-                tracing::error!(%refusal, "the data of a dropped tenant are not removed yet");
-                sleep(10 * RETRY_TIME).await;
-            }
+        let consequence = "the data of a dropped tenant are not removed yet";
+        match retry(&hosting.server.host.env, consequence, async || clear_step(&hosting).await)
+            .await
+        {
+            true => _ = news.changed().await,
+            false => _ = timeout(RETRY_TIME / 10, news.changed()).await,
         }
         // Many changes in a row share one step.
         sleep(RETRY_TIME / 20).await;
@@ -75,16 +75,9 @@ fn remove_unused_sites(server: &Services) -> Result<()> {
 pub(super) async fn erase_cleared(hosting: Rc<Hosting>) {
     let mut news = hosting.server.tenants.subscribe();
     loop {
-        let began = hosting.server.monotonic();
-        match erase_step(&hosting).await {
-            Ok(()) => _ = news.changed().await,
-            Err(refusal) => {
-                tracing::error!(%refusal, "the data of a tenant are not erased yet");
-                // Each attempt may rewrite the store, so they get only a tenth of the time.
-                let taken = hosting.server.monotonic().saturating_sub(began);
-                sleep(10 * taken.clamp(RETRY_TIME, 360 * RETRY_TIME)).await;
-            }
-        }
+        let consequence = "the data of a tenant are not erased yet";
+        retry(&hosting.server.host.env, consequence, async || erase_step(&hosting).await).await;
+        _ = news.changed().await;
         sleep(RETRY_TIME / 20).await;
     }
 }

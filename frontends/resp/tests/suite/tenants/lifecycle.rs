@@ -253,3 +253,27 @@ fn tenants_that_wake_with_indexes_do_not_hold_up_an_erasure() {
         field(&operator.ask("TENANT ERASURES").array()[0], "state").text() == "erased"
     });
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_thousand_tenants_with_a_feed_add_no_thread() {
+    let server = ChildServer::start(&["--engine", "memory:"]);
+    let threads =
+        || std::fs::read_dir(format!("/proc/{}/task", server.child.id())).unwrap().count();
+    let mut operator = server.client();
+    // Its client keeps a tenant awake.
+    let mut add_with_feed = |number: usize| {
+        let mut client = add_tenant(&mut operator, &format!("t{number}"), "");
+        client.check("CDC.CREATE feed", OK);
+        client.check("SET key 1", OK);
+        // Outside a transaction, this read would run the relay itself.
+        until("the relay has run", || {
+            format!("{:?}", ask_in_multi(&mut client, "XRANGE feed - +")).contains("set")
+        });
+        client
+    };
+    let _first = add_with_feed(0);
+    let before = threads();
+    let _others = Vec::from_iter((1..=1000).map(add_with_feed));
+    assert!(threads() <= before, "{} threads after {before}", threads());
+}

@@ -11,6 +11,7 @@ use ferrokit_redis::transfer::Import;
 use ferrokit_redis::{ClientId, Refusal, Result, Tally, records};
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::tenancy::Hold;
+use ferrokit_server_core::system::pool::Lane;
 use ferrokit_server_core::system::rounds::next_round;
 use ferrokit_server_core::tenants::Tenant;
 use ferrokit_server_core::tenants::definition::Definition;
@@ -207,8 +208,5 @@ async fn set_metadata(server: &Services, tenant: &Arc<Tenant>, metadata: &Metada
     db.set_records(&records).await?;
     db.set_libraries(&libraries).await?;
     // An interpreter must stay on one thread.
-    let reload = move || services.host.wait(reload_functions(&services));
-    tokio::task::spawn_blocking(reload)
-        .await
-        .map_err(|_| Refusal::text("ERR the functions of a tenant were not loaded"))
+    Ok(server.pool.spawn(Lane::UPKEEP, async move |_| reload_functions(&services).await)?.await?)
 }

@@ -1,11 +1,10 @@
 //! [`Feature`]: the events of a server's life.
 
 use std::sync::Arc;
-use std::thread::JoinHandle;
 
 use async_trait::async_trait;
 use ferrokit_engine::Result;
-use ferrokit_module::{JobBody, Refusal};
+use ferrokit_module::Refusal;
 use ferrokit_protocol::Command;
 
 use crate::commands::Services;
@@ -15,6 +14,7 @@ use crate::commands::write_stops::WriteStop;
 use crate::configuration::settings::Row;
 use crate::configuration::settings::change::Subsystem;
 use crate::configuration::settings::value::Problem;
+use crate::system::pool::Task;
 
 /// A part of a server outside the core. The methods up to [`close`](Self::close) are called in their
 /// order here.
@@ -44,14 +44,14 @@ pub trait Feature: Send + Sync {
         Ok(())
     }
 
-    /// Work in the background, which ends before the engine is closed.
-    fn job(self: Arc<Self>, server: &Arc<Services>) -> Option<(&'static str, JobBody)> {
-        None
+    /// Work in the pool, which is stopped and awaited before the engine is closed.
+    fn job(self: Arc<Self>, server: &Arc<Services>) -> Result<Option<Task>> {
+        Ok(None)
     }
 
-    /// The server is ready when this has returned. A thread that it returns must end after
+    /// The server is ready when this has returned. A task that it returns must end after
     /// [`stop`](Self::stop), and the jobs last until it has.
-    fn start(self: Arc<Self>, server: &Arc<Services>) -> Result<Option<JoinHandle<()>>> {
+    fn start(self: Arc<Self>, server: &Arc<Services>) -> Result<Option<Task>> {
         Ok(None)
     }
 

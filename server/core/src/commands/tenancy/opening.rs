@@ -10,7 +10,6 @@ use super::{OwnModule, Tenancy};
 use crate::commands::services::Services;
 use crate::configuration::settings::Settings;
 use crate::persistence::setups::take_setups;
-use crate::scripts;
 use crate::statistics::Statistics;
 use crate::tenants::Tenant;
 use crate::tenants::definition::{Definition, POLICY_PARAMETER, Quota};
@@ -54,7 +53,7 @@ impl Services {
         let services =
             Self::of_tenant(self.shared.clone(), settings, statistics, persistence, Some(tenancy));
         services.prepare_tenant().await?;
-        jobs.push(services.feeds_job());
+
         Ok((services, jobs))
     }
 
@@ -66,7 +65,7 @@ impl Services {
         } else {
             store.become_primary().await;
         }
-        scripts::reload(&self.scripts, store, &self.host).await?;
+        self.reload_libraries().await?;
         self.prepare()
     }
 

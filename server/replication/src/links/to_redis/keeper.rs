@@ -1,4 +1,4 @@
-//! The thread that lives while the store has the tap. It sends heartbeats and the DELs of expired
+//! The task that lives while the store has the tap. It sends heartbeats and the DELs of expired
 //! keys, and removes the tap when the last stream has ended.
 
 use std::sync::Arc;
@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use ferrokit_engine::KeyspaceId;
 use ferrokit_redis::{ClientId, Tally};
+use ferrokit_server_core::system::pool::Task;
 
 use super::expiries::Expiries;
 use super::obstacles;
 use crate::links::ReplicationServices;
+use crate::links::SENDERS;
 use crate::links::fault::{Fault, Result};
 use crate::state::command_streams::{CommandStream, Reader};
 
@@ -40,25 +42,13 @@ async fn start(services: &Arc<ReplicationServices>) -> Result<()> {
     // Before the first checkpoint, whose keys may expire at any moment.
     let expiries = Expiries::watch(services).await?;
     store.set_tap(Some(Arc::clone(streams) as _)).await?;
-    if let Err(error) = spawn(services, expiries) {
+    let shared = Arc::clone(services);
+    let work = async move |_| keep(&shared, expiries).await;
+    if let Err(error) = services.pool.spawn(SENDERS, work).map(Task::detach) {
         store.set_tap(None).await?;
         return Err(error.into());
     }
     Ok(())
-}
-
-fn spawn(services: &Arc<ReplicationServices>, expiries: Expiries) -> std::io::Result<()> {
-    let shared = Arc::clone(services);
-    let (started, outcome) = std::sync::mpsc::channel();
-    let body = move || match tokio::runtime::Builder::new_current_thread().enable_time().build() {
-        Ok(runtime) => {
-            _ = started.send(Ok(()));
-            runtime.block_on(keep(&shared, expiries));
-        }
-        Err(error) => _ = started.send(Err(error)),
-    };
-    services.host.env.spawner.spawn("ferrokit-keeper", Box::new(body))?;
-    outcome.recv().map_err(std::io::Error::other)?
 }
 
 async fn keep(services: &ReplicationServices, mut expiries: Expiries) {

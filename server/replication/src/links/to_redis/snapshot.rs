@@ -1,13 +1,13 @@
 //! [`Snapshot`]: the RDB file of a full sync, which is made from a checkpoint while clients write.
 
 use std::fs::File;
-use std::io::{self, Write};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ferrokit_redis::Store;
 use ferrokit_redis::rdb::{self, RdbError};
-use ferrokit_server_core::persistence::frozen::Frozen;
+use ferrokit_server_core::persistence::frozen::{COPIES, Frozen};
+use ferrokit_server_core::system::pool::Stop;
 
 use super::obstacles;
 use crate::links::ReplicationServices;
@@ -32,16 +32,9 @@ pub(super) async fn make(
     client: u64,
 ) -> Result<Snapshot> {
     let began = services.monotonic();
-    let interest = Arc::new(());
-    let job = Job {
-        services: Arc::clone(services),
-        edition: stream.edition,
-        id,
-        client,
-        interest: Arc::downgrade(&interest),
-    };
-    let made = tokio::task::spawn_blocking(move || job.run()).await;
-    match made.map_err(|error| Fault::passing(error.to_string()))? {
+
+    let job = Job { services: Arc::clone(services), edition: stream.edition, id, client };
+    match services.pool.spawn_blocking(COPIES, move |stop| job.run(&stop))?.await? {
         Ok(snapshot) => Ok(snapshot),
         Err(Failure::StreamEnded(why)) => Err(Fault::passing(why)),
         Err(Failure::File(error)) => Err(obstacles::note_failure(services, stream, error, began)),
@@ -53,8 +46,6 @@ struct Job {
     edition: Edition,
     id: Id,
     client: u64,
-    /// Alive while the replica waits.
-    interest: Weak<()>,
 }
 
 enum Failure {
@@ -69,15 +60,11 @@ impl<E: Into<RdbError>> From<E> for Failure {
 }
 
 impl Job {
-    fn run(&self) -> Result<Snapshot, Failure> {
+    fn run(&self, stop: &Stop) -> Result<Snapshot, Failure> {
         let services = &*self.services;
         let frozen = Frozen::begin(&services.persistence, self.client)?;
         let (store, position) = self.take_checkpoint(&frozen)?;
-        let mut options = File::options();
-        options.read(true).write(true).create(true).truncate(true);
-        let opened = options.open(frozen.scratch_path());
-        let file = opened.map_err(|error| RdbError::Io { offset: 0, error })?;
-        let mut output = WantedFile { file, interest: &self.interest };
+        let mut output = frozen.scratch_file(stop)?;
         let abilities = self.edition.abilities(*services.settings.repl_redis_features.get());
         let aux_fields = vec![("repl-stream-db".to_owned(), position.database.to_string())];
         services.host.wait(rdb::save_for_replica(&store, &abilities, &mut output, aux_fields))?;
@@ -102,24 +89,5 @@ impl Job {
                 None => host.wait(host.env.timer.sleep(POLL_TIME)),
             }
         }
-    }
-}
-
-/// A file that fails once its replica has gone.
-struct WantedFile<'w> {
-    file: File,
-    interest: &'w Weak<()>,
-}
-
-impl Write for WantedFile<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.interest.strong_count() == 0 {
-            return Err(io::ErrorKind::ConnectionAborted.into());
-        }
-        self.file.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
     }
 }
