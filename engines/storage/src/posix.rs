@@ -4,6 +4,7 @@
 //! thread. Crash-safety: as the operating system gives it; see `docs/design.md`.
 
 mod descriptor;
+mod file;
 pub(crate) mod mapped;
 pub(crate) mod namespace;
 pub(crate) mod open_files;
@@ -13,3 +14,4 @@ mod window;
 #[cfg(target_os = "linux")]
 pub(crate) use descriptor::CACHED_READ_BYTES_MAX;
 pub(crate) use descriptor::{Cached, Descriptor, check_range};
+pub(crate) use file::{Backend, PosixFile};

@@ -17,11 +17,11 @@ use std::sync::Arc;
 
 use ferrokit_engine::{Env, Result};
 
-use self::file::ThreadsFile;
+use self::file::OnPool;
 use self::pool::Pool;
 use crate::dir_lock::FlockDirLock;
 use crate::fs::{BootId, DirEntry, DirLock, File, Fs, OpenMode};
-use crate::posix::namespace;
+use crate::posix::{PosixFile, namespace};
 
 /// Options of a [`ThreadsFs`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,11 +74,11 @@ impl Fs for ThreadsFs {
     }
     fn open(&self, path: &str, mode: OpenMode) -> Result<Arc<dyn File>> {
         let descriptor = namespace::open(path, mode, self.reads_cached_inline)?;
-        Ok(Arc::new(ThreadsFile::new(descriptor, Arc::clone(&self.pool))))
+        Ok(Arc::new(PosixFile::new(descriptor, OnPool(Arc::clone(&self.pool)))))
     }
     fn create_like(&self, path: &str, like: &str) -> Result<Arc<dyn File>> {
         let descriptor = namespace::create_like(path, like, self.reads_cached_inline)?;
-        Ok(Arc::new(ThreadsFile::new(descriptor, Arc::clone(&self.pool))))
+        Ok(Arc::new(PosixFile::new(descriptor, OnPool(Arc::clone(&self.pool)))))
     }
     fn create_dir_all(&self, path: &str) -> Result<()> {
         namespace::create_dir_all(path)

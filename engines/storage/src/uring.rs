@@ -31,11 +31,11 @@ use std::sync::Arc;
 
 use ferrokit_engine::{Env, Error, ErrorKind, Result};
 
-use self::file::UringFile;
+use self::file::OnRing;
 use self::shared_ring::SharedRing;
 use crate::dir_lock::FlockDirLock;
 use crate::fs::{BootId, DirEntry, DirLock, File, Fs, OpenMode, ThreadIo};
-use crate::posix::namespace;
+use crate::posix::{PosixFile, namespace};
 
 /// Options of a [`UringFs`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,12 +112,12 @@ impl Fs for UringFs {
     }
     fn open(&self, path: &str, mode: OpenMode) -> Result<Arc<dyn File>> {
         let descriptor = namespace::open(path, mode, self.shared.options.reads_cached_inline)?;
-        Ok(Arc::new(UringFile::new(descriptor, Arc::clone(&self.shared))))
+        Ok(Arc::new(PosixFile::new(descriptor, OnRing::new(Arc::clone(&self.shared)))))
     }
     fn create_like(&self, path: &str, like: &str) -> Result<Arc<dyn File>> {
         let reads_cached_inline = self.shared.options.reads_cached_inline;
         let descriptor = namespace::create_like(path, like, reads_cached_inline)?;
-        Ok(Arc::new(UringFile::new(descriptor, Arc::clone(&self.shared))))
+        Ok(Arc::new(PosixFile::new(descriptor, OnRing::new(Arc::clone(&self.shared)))))
     }
     fn create_dir_all(&self, path: &str) -> Result<()> {
         namespace::create_dir_all(path)

@@ -1,4 +1,4 @@
-//! [`UringFile`]: a file whose reads, writes and syncs go through a ring.
+//! [`OnRing`]: sends the reads, writes and syncs of a file through a ring.
 
 use std::sync::Arc;
 
@@ -10,64 +10,52 @@ use super::request::{Action, Request};
 use super::shared_ring::SharedRing;
 use super::thread_ring::{begin, has_own_ring};
 use crate::completion::completion;
-use crate::fs::{File, Mapping, WriteMapping};
-use crate::pmem::{DirectAccess, DirectPmem, Pmem};
-use crate::posix::mapped::Mapped;
-use crate::posix::{CACHED_READ_BYTES_MAX, Cached, Descriptor, check_range};
+use crate::posix::{Backend, CACHED_READ_BYTES_MAX, Cached, Descriptor};
 
-pub(super) struct UringFile {
-    descriptor: Arc<Descriptor>,
+pub(super) struct OnRing {
     shared: Arc<SharedRing>,
     probes: CacheProbes,
 }
 
-impl UringFile {
-    pub(super) fn new(descriptor: Descriptor, shared: Arc<SharedRing>) -> Self {
-        Self { descriptor: Arc::new(descriptor), shared, probes: CacheProbes::default() }
+impl OnRing {
+    pub(super) fn new(shared: Arc<SharedRing>) -> Self {
+        Self { shared, probes: CacheProbes::default() }
     }
 
     /// Reads what the page cache has, unless the ring is likely to be cheaper.
-    fn probe_cache(&self, offset: u64, len: usize) -> Result<Cached> {
-        self.descriptor.check_read(offset, len)?;
+    fn probe_cache(&self, descriptor: &Descriptor, offset: u64, len: usize) -> Result<Cached> {
         // The shared ring costs two switches of threads, which a hit should never pay.
         if len > CACHED_READ_BYTES_MAX || !has_own_ring(&self.shared) {
-            return self.descriptor.read_cached(offset, len);
+            return descriptor.read_cached(offset, len);
         }
         if self.probes.take_skip() {
             return Cached::nothing(len);
         }
-        let cached = self.descriptor.read_cached(offset, len)?;
+        let cached = descriptor.read_cached(offset, len)?;
         self.probes.note(matches!(cached, Cached::Hit(_)));
         Ok(cached)
     }
 
-    /// Runs a rare operation on the pool. A ring would also hand it to a kernel thread.
-    fn run(
-        &self,
-        work: impl FnOnce(&Descriptor) -> Result<()> + Send + 'static,
-    ) -> Op<'static, ()> {
-        let descriptor = Arc::clone(&self.descriptor);
-        self.shared.pool.run(move || work(&descriptor))
-    }
-
-    fn sync(&self, flags: FsyncFlags) -> Op<'static, ()> {
+    fn sync(&self, descriptor: &Arc<Descriptor>, flags: FsyncFlags) -> Op<'static, ()> {
         let (completer, completion) = completion();
-        let request = Request::new(&self.descriptor, Action::Sync { flags, completer });
+        let request = Request::new(descriptor, Action::Sync { flags, completer });
         begin(&self.shared, request, completion)
-    }
-
-    fn check_range(&self, operation: &'static str, offset: u64, len: u64) -> Result<()> {
-        check_range(operation, self.descriptor.path(), offset, len)
     }
 }
 
-impl File for UringFile {
-    fn path(&self) -> &str {
-        self.descriptor.path()
+impl Backend for OnRing {
+    /// Runs a rare operation on the pool. A ring would also hand it to a kernel thread.
+    fn run<T: Send + 'static>(
+        &self,
+        descriptor: &Arc<Descriptor>,
+        work: impl FnOnce(&Descriptor) -> Result<T> + Send + 'static,
+    ) -> Op<'static, T> {
+        let descriptor = Arc::clone(descriptor);
+        self.shared.pool.run(move || work(&descriptor))
     }
 
-    fn read_at(&self, offset: u64, len: usize) -> Op<'static, Vec<u8>> {
-        match self.probe_cache(offset, len) {
+    fn read(&self, descriptor: &Arc<Descriptor>, offset: u64, len: usize) -> Op<'static, Vec<u8>> {
+        match self.probe_cache(descriptor, offset, len) {
             Err(error) => Op::err(error),
             Ok(Cached::Hit(buffer)) => Op::ok(buffer),
             // Do not submit an empty read: its result of 0 would look like the end of the file.
@@ -75,107 +63,30 @@ impl File for UringFile {
             Ok(Cached::Miss { buffer, filled: done }) => {
                 let (completer, completion) = completion();
                 let action = Action::Read { offset, buffer, done, completer };
-                begin(&self.shared, Request::new(&self.descriptor, action), completion)
+                begin(&self.shared, Request::new(descriptor, action), completion)
             }
         }
     }
 
-    fn read_now(&self, offset: u64, len: usize) -> Result<Vec<u8>> {
-        self.descriptor.read(offset, len)
-    }
-
-    fn write_at(&self, offset: u64, data: Vec<u8>) -> Op<'static, Vec<u8>> {
-        match self.check_range("file.write", offset, data.len() as u64) {
-            Err(error) => Op::err(error),
-            Ok(()) if data.is_empty() => Op::ok(data),
-            Ok(()) => {
-                let (completer, completion) = completion();
-                let action = Action::Write { offset, buffer: data, done: 0, completer };
-                begin(&self.shared, Request::new(&self.descriptor, action), completion)
-            }
+    fn write(
+        &self,
+        descriptor: &Arc<Descriptor>,
+        offset: u64,
+        data: Vec<u8>,
+    ) -> Op<'static, Vec<u8>> {
+        if data.is_empty() {
+            return Op::ok(data);
         }
+        let (completer, completion) = completion();
+        let action = Action::Write { offset, buffer: data, done: 0, completer };
+        begin(&self.shared, Request::new(descriptor, action), completion)
     }
 
-    fn write_now(&self, offset: u64, data: Vec<u8>) -> Result<Vec<u8>> {
-        self.check_range("file.write", offset, data.len() as u64)?;
-        self.descriptor.write_all(offset, &data)?;
-        Ok(data)
+    fn sync_data(&self, descriptor: &Arc<Descriptor>) -> Op<'static, ()> {
+        self.sync(descriptor, FsyncFlags::DATASYNC)
     }
 
-    fn write_from(&self, offset: u64, data: &[u8]) -> Result<()> {
-        self.check_range("file.write", offset, data.len() as u64)?;
-        self.descriptor.write_all(offset, data)
-    }
-
-    fn map_for_writing(&self, offset: u64) -> Result<Option<Box<dyn WriteMapping>>> {
-        self.descriptor.map_for_writing(offset)
-    }
-
-    fn map_persistent(&self, bytes: u64, access: DirectAccess) -> Result<Option<Arc<dyn Pmem>>> {
-        DirectPmem::map(Arc::clone(&self.descriptor), bytes, access)
-    }
-
-    fn allocate_now(&self, offset: u64, len: u64) -> Result<()> {
-        self.check_range("file.allocate", offset, len)?;
-        self.descriptor.allocate_or_restore(offset, len)
-    }
-
-    fn begin_writeback(&self, offset: u64, len: u64) {
-        self.descriptor.begin_writeback(offset, len);
-    }
-
-    fn begin_read(&self, offset: u64, len: u64) {
-        self.descriptor.begin_read(offset, len);
-    }
-
-    fn expect_random_reads(&self) {
-        self.descriptor.expect_random_reads();
-    }
-
-    fn sync_data(&self) -> Op<'static, ()> {
-        self.sync(FsyncFlags::DATASYNC)
-    }
-
-    fn sync_data_now(&self) -> Result<()> {
-        self.descriptor.sync_data()
-    }
-
-    fn sync_all(&self) -> Op<'static, ()> {
-        self.sync(FsyncFlags::empty())
-    }
-
-    fn identity(&self) -> Result<u64> {
-        self.descriptor.identity()
-    }
-
-    fn len(&self) -> Result<u64> {
-        self.descriptor.len()
-    }
-
-    fn set_len(&self, len: u64) -> Op<'static, ()> {
-        match self.check_range("file.set_len", len, 0) {
-            Err(error) => Op::err(error),
-            Ok(()) => self.run(move |descriptor| descriptor.set_len(len)),
-        }
-    }
-
-    fn allocate(&self, offset: u64, len: u64) -> Op<'static, ()> {
-        match self.check_range("file.allocate", offset, len) {
-            Err(error) => Op::err(error),
-            Ok(()) if len == 0 => Op::ok(()),
-            Ok(()) => self.run(move |descriptor| descriptor.allocate(offset, len)),
-        }
-    }
-
-    fn punch_hole(&self, offset: u64, len: u64) -> Op<'static, ()> {
-        match self.check_range("file.punch_hole", offset, len) {
-            Err(error) => Op::err(error),
-            Ok(()) if len == 0 => Op::ok(()),
-            Ok(()) => self.run(move |descriptor| descriptor.punch_hole(offset, len)),
-        }
-    }
-
-    fn map(&self, offset: u64, len: usize) -> Result<Box<dyn Mapping>> {
-        Ok(Box::new(Mapped::new(&self.descriptor, offset, len)?))
+    fn sync_all(&self, descriptor: &Arc<Descriptor>) -> Op<'static, ()> {
+        self.sync(descriptor, FsyncFlags::empty())
     }
 }
