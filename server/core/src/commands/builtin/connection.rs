@@ -24,17 +24,16 @@ use crate::commands::session::{Modes, Replies};
 use crate::configuration::REDIS_VERSION;
 
 pub(super) fn declare(commands: &mut Commands) {
+    let at_any_time = Flags::NOSCRIPT
+        | Flags::LOADING
+        | Flags::STALE
+        | Flags::FAST
+        | Flags::NO_AUTH
+        | Flags::ALLOW_BUSY;
     let mut group = commands.group("connection", Categories::CONNECTION);
     group
         .immediate("auth", AtLeast(2), auth)
-        .flags(
-            Flags::NOSCRIPT
-                | Flags::LOADING
-                | Flags::STALE
-                | Flags::FAST
-                | Flags::NO_AUTH
-                | Flags::ALLOW_BUSY,
-        )
+        .flags(at_any_time)
         .secrets(|_, index| index > 0)
         .summary("Logs a client in with a password.")
         .arguments("[username:string@6.0.0] password:string")
@@ -51,14 +50,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("1.0.0");
     group
         .immediate("hello", AtLeast(1), hello)
-        .flags(
-            Flags::NOSCRIPT
-                | Flags::LOADING
-                | Flags::STALE
-                | Flags::FAST
-                | Flags::NO_AUTH
-                | Flags::ALLOW_BUSY,
-        )
+        .flags(at_any_time)
         .secrets(is_secret_of_hello)
         .summary("Chooses the protocol version; can also log in and name the connection.")
         .arguments(
@@ -82,14 +74,7 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .treated(Treatment::NOT_QUEUED | Treatment::WHILE_SUBSCRIBED)
         .immediate("quit", AtLeast(1), quit)
-        .flags(
-            Flags::NOSCRIPT
-                | Flags::LOADING
-                | Flags::STALE
-                | Flags::FAST
-                | Flags::NO_AUTH
-                | Flags::ALLOW_BUSY,
-        )
+        .flags(at_any_time)
         .summary("Ends the connection after the replies under way.")
         .complexity("O(1)")
         .since("1.0.0")
@@ -97,14 +82,7 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .treated(Treatment::NOT_QUEUED | Treatment::WHILE_SUBSCRIBED)
         .immediate("reset", Exactly(1), reset)
-        .flags(
-            Flags::NOSCRIPT
-                | Flags::LOADING
-                | Flags::STALE
-                | Flags::FAST
-                | Flags::NO_AUTH
-                | Flags::ALLOW_BUSY,
-        )
+        .flags(at_any_time)
         .summary("Puts the connection back into the state it had when it was opened.")
         .complexity("O(1)")
         .since("6.2.0");

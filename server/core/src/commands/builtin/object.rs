@@ -15,11 +15,12 @@ use crate::commands::declaring::Commands;
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("generic", Categories::empty());
     group.container("object").summary("Shows how the server keeps a value.").since("2.2.3");
+
+    let mut group = commands.group("generic", Categories::KEYSPACE);
     group
         .command("object|encoding", Exactly(3), encoding)
         .flags(Flags::READONLY)
         .keys(Keys::at(2, Access::RO))
-        .categories(Categories::KEYSPACE)
         .tips(&["nondeterministic_output"])
         .summary("Names the format a value is stored in.")
         .arguments("key:key")
@@ -29,7 +30,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .command("object|freq", Exactly(3), freq)
         .flags(Flags::READONLY)
         .keys(Keys::at(2, Access::RO))
-        .categories(Categories::KEYSPACE)
         .tips(&["nondeterministic_output"])
         .summary("Tells how often a key was used lately, on a logarithmic scale.")
         .arguments("key:key")
@@ -38,7 +38,6 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .immediate("object|help", Exactly(2), help::show)
         .flags(Flags::LOADING | Flags::STALE)
-        .categories(Categories::KEYSPACE)
         .summary("Lists the subcommands and what each is for.")
         .complexity("O(1)")
         .since("6.2.0");
@@ -46,7 +45,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .command("object|idletime", Exactly(3), idle_time)
         .flags(Flags::READONLY)
         .keys(Keys::at(2, Access::RO))
-        .categories(Categories::KEYSPACE)
         .tips(&["nondeterministic_output"])
         .summary("Tells how many seconds ago a key was last used.")
         .arguments("key:key")
@@ -56,7 +54,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .command("object|refcount", Exactly(3), ref_count)
         .flags(Flags::READONLY)
         .keys(Keys::at(2, Access::RO))
-        .categories(Categories::KEYSPACE)
         .tips(&["nondeterministic_output"])
         .summary("Tells how many references a value has.")
         .arguments("key:key")

@@ -20,10 +20,21 @@ use crate::commands::session::Modes;
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("pubsub", Categories::empty());
     group
+        .container("pubsub")
+        .summary("Shows channels and how many subscribers they have.")
+        .since("2.8.0");
+    group
+        .immediate("pubsub|help", Exactly(2), help::show)
+        .flags(Flags::LOADING | Flags::STALE)
+        .summary("Lists the subcommands and what each is for.")
+        .complexity("O(1)")
+        .since("6.2.0");
+
+    let mut group = commands.group("pubsub", Categories::PUBSUB);
+    group
         .treated(Treatment::WHILE_SUBSCRIBED | Treatment::SUBSCRIBES | Treatment::TAKES_PATTERNS)
         .immediate("psubscribe", AtLeast(2), psubscribe)
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
-        .categories(Categories::PUBSUB)
         .summary("Subscribes to every channel whose name matches a pattern.")
         .arguments("pattern:pattern...")
         .complexity("O(N) where N is the number of patterns to subscribe to.")
@@ -32,7 +43,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .treated(Treatment::PUBLISHES)
         .immediate("publish", Exactly(3), publish)
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE | Flags::FAST | Flags::MAY_REPLICATE)
-        .categories(Categories::PUBSUB)
         .summary("Sends a message to the subscribers of a channel.")
         .arguments("channel:string message:string")
         .complexity(
@@ -41,13 +51,8 @@ pub(super) fn declare(commands: &mut Commands) {
         )
         .since("2.0.0");
     group
-        .container("pubsub")
-        .summary("Shows channels and how many subscribers they have.")
-        .since("2.8.0");
-    group
         .immediate("pubsub|channels", AtLeast(2), channels)
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
-        .categories(Categories::PUBSUB)
         .summary("Names the channels that have subscribers.")
         .arguments("[pattern:pattern]")
         .complexity(
@@ -56,22 +61,14 @@ pub(super) fn declare(commands: &mut Commands) {
         )
         .since("2.8.0");
     group
-        .immediate("pubsub|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("6.2.0");
-    group
         .immediate("pubsub|numpat", Exactly(2), num_pat)
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
-        .categories(Categories::PUBSUB)
         .summary("Counts the different patterns that clients subscribe to.")
         .complexity("O(1)")
         .since("2.8.0");
     group
         .immediate("pubsub|numsub", AtLeast(2), num_sub)
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
-        .categories(Categories::PUBSUB)
         .summary("Counts the subscribers of each given channel.")
         .arguments("[channel:string...]")
         .complexity("O(N) for the NUMSUB subcommand, where N is the number of requested channels")
@@ -79,7 +76,6 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .immediate("pubsub|shardchannels", AtLeast(2), shard_channels)
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
-        .categories(Categories::PUBSUB)
         .summary("Names the shard channels that have subscribers.")
         .arguments("[pattern:pattern]")
         .complexity(
@@ -90,7 +86,6 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .immediate("pubsub|shardnumsub", AtLeast(2), shard_num_sub)
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
-        .categories(Categories::PUBSUB)
         .summary("Counts the subscribers of each given shard channel.")
         .arguments("[shardchannel:string...]")
         .complexity(
@@ -102,7 +97,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .treated(Treatment::WHILE_SUBSCRIBED)
         .immediate("punsubscribe", AtLeast(1), punsubscribe)
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
-        .categories(Categories::PUBSUB)
         .summary("Ends subscriptions to patterns: those given, or all.")
         .arguments("[pattern:pattern...]")
         .complexity("O(N) where N is the number of patterns to unsubscribe.")
@@ -112,7 +106,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .immediate("spublish", Exactly(3), spublish)
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE | Flags::FAST | Flags::MAY_REPLICATE)
         .keys(Keys::at(1, Access::NOT_KEY))
-        .categories(Categories::PUBSUB)
         .summary("Sends a message to the subscribers of a shard channel.")
         .arguments("shardchannel:string message:string")
         .complexity(
@@ -125,7 +118,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .immediate("ssubscribe", AtLeast(2), ssubscribe)
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .keys(Keys::rest(1, Access::NOT_KEY))
-        .categories(Categories::PUBSUB)
         .summary("Subscribes to shard channels.")
         .arguments("shardchannel:string...")
         .complexity("O(N) where N is the number of shard channels to subscribe to.")
@@ -134,7 +126,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .treated(Treatment::WHILE_SUBSCRIBED | Treatment::SUBSCRIBES)
         .immediate("subscribe", AtLeast(2), subscribe)
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
-        .categories(Categories::PUBSUB)
         .summary("Subscribes to channels.")
         .arguments("channel:string...")
         .complexity("O(N) where N is the number of channels to subscribe to.")
@@ -144,7 +135,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .immediate("sunsubscribe", AtLeast(1), sunsubscribe)
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .keys(Keys::rest(1, Access::NOT_KEY))
-        .categories(Categories::PUBSUB)
         .summary("Ends subscriptions to shard channels: those given, or all.")
         .arguments("[shardchannel:string...]")
         .complexity("O(N) where N is the number of shard channels to unsubscribe.")
@@ -153,7 +143,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .treated(Treatment::WHILE_SUBSCRIBED)
         .immediate("unsubscribe", AtLeast(1), unsubscribe)
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
-        .categories(Categories::PUBSUB)
         .summary("Ends subscriptions to channels: those given, or all.")
         .arguments("[channel:string...]")
         .complexity("O(N) where N is the number of channels to unsubscribe.")

@@ -9,25 +9,22 @@ use crate::commands::declaring::Commands;
 use crate::commands::seams::UNROUTED;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("cluster", Categories::empty());
+    let mut group = commands.group("cluster", Categories::CONNECTION);
     group
         .immediate("asking", Exactly(1), asking)
         .flags(Flags::FAST)
-        .categories(Categories::CONNECTION)
         .summary("Announces that the next command follows an -ASK redirection.")
         .complexity("O(1)")
         .since("3.0.0");
     group
         .immediate("readonly", Exactly(1), |cx| set_read_only(cx, true))
         .flags(Flags::LOADING | Flags::STALE | Flags::FAST)
-        .categories(Categories::CONNECTION)
         .summary("Allows reads on this connection to a replica of a cluster.")
         .complexity("O(1)")
         .since("3.0.0");
     group
         .immediate("readwrite", Exactly(1), |cx| set_read_only(cx, false))
         .flags(Flags::LOADING | Flags::STALE | Flags::FAST)
-        .categories(Categories::CONNECTION)
         .summary("Takes back what READONLY allowed.")
         .complexity("O(1)")
         .since("3.0.0");

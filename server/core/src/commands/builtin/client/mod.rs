@@ -28,12 +28,13 @@ pub(super) fn declare(commands: &mut Commands) {
         .container("client")
         .summary("Looks after connections: this one and those of other clients.")
         .since("2.4.0");
+
+    let mut group = commands.group("connection", Categories::CONNECTION);
     group
         .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|capa", AtLeast(3), capabilities)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE | Flags::ALLOW_BUSY)
-        .categories(Categories::CONNECTION)
         .summary(
             "Tells what this client can do. With `redirect`, a replica sends it to the primary.",
         )
@@ -45,7 +46,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .scoped(Scope::Tenant)
         .immediate("client|getname", Exactly(2), get_name)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
-        .categories(Categories::CONNECTION)
         .summary("Reads the name this connection was given.")
         .complexity("O(1)")
         .since("2.6.9");
@@ -54,7 +54,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .scoped(Scope::Tenant)
         .immediate("client|help", Exactly(2), help::show)
         .flags(Flags::LOADING | Flags::STALE)
-        .categories(Categories::CONNECTION)
         .summary("Lists the subcommands and what each is for.")
         .complexity("O(1)")
         .since("5.0.0");
@@ -63,7 +62,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .scoped(Scope::Tenant)
         .immediate("client|id", Exactly(2), id)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
-        .categories(Categories::CONNECTION)
         .summary("Tells the number of this connection.")
         .complexity("O(1)")
         .since("5.0.0");
@@ -72,7 +70,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .scoped(Scope::Server)
         .immediate("client|no-evict", Exactly(3), no_evict)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
-        .categories(Categories::CONNECTION)
         .summary("Exempts this connection from being cut off when clients take too much memory.")
         .arguments("enabled(on=ON|off=OFF)")
         .complexity("O(1)")
@@ -82,7 +79,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .scoped(Scope::Tenant)
         .immediate("client|no-touch", Exactly(3), no_touch)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
-        .categories(Categories::CONNECTION)
         .summary("Keeps the commands of this connection from counting as uses of their keys.")
         .arguments("enabled(on=ON|off=OFF)")
         .complexity("O(1)")
@@ -92,7 +88,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .scoped(Scope::Tenant)
         .immediate("client|reply", Exactly(3), reply)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
-        .categories(Categories::CONNECTION)
         .summary("Turns the replies to this connection on or off, or skips the next one.")
         .arguments("action(on=ON|off=OFF|skip=SKIP)")
         .complexity("O(1)")
@@ -102,7 +97,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .scoped(Scope::Tenant)
         .immediate("client|setinfo", Exactly(4), set_info)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
-        .categories(Categories::CONNECTION)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .summary("Records the name or the version of the client library.")
         .arguments("attr(libname:string=lib-name|libver:string=lib-ver)")
@@ -113,7 +107,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .scoped(Scope::Tenant)
         .immediate("client|setname", Exactly(3), set_name)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
-        .categories(Categories::CONNECTION)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .summary("Gives this connection a name.")
         .arguments("connection-name:string")

@@ -19,21 +19,19 @@ use crate::commands::entry::ScriptSource;
 use crate::scripts::{Kind, Script, refusal};
 
 const NO_SCRIPT: Refusal = Refusal::text("NOSCRIPT No matching script. Please use EVAL.");
+const RUNS_CODE: Flags =
+    Flags::NOSCRIPT.union(Flags::STALE).union(Flags::SKIP_MONITOR).union(Flags::NO_MANDATORY_KEYS);
 
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("scripting", Categories::empty());
+    group.container("script").summary("Manages Lua scripts.").since("2.6.0");
+
+    let mut group = commands.group("scripting", Categories::SCRIPTING);
     group
         .running(ScriptSource::Text)
         .command("eval", AtLeast(3), eval)
-        .flags(
-            Flags::NOSCRIPT
-                | Flags::STALE
-                | Flags::SKIP_MONITOR
-                | Flags::NO_MANDATORY_KEYS
-                | Flags::MAY_REPLICATE,
-        )
+        .flags(RUNS_CODE | Flags::MAY_REPLICATE)
         .keys(Keys::counted(2, Access::RW | Access::ACCESS | Access::UPDATE))
-        .categories(Categories::SCRIPTING)
         .summary("Runs a Lua script.")
         .arguments("script:string numkeys:integer [key:key...] [arg:string...]")
         .complexity("That of the Lua code and its commands.")
@@ -41,15 +39,8 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .running(ScriptSource::Text)
         .command("eval_ro", AtLeast(3), eval)
-        .flags(
-            Flags::READONLY
-                | Flags::NOSCRIPT
-                | Flags::STALE
-                | Flags::SKIP_MONITOR
-                | Flags::NO_MANDATORY_KEYS,
-        )
+        .flags(RUNS_CODE | Flags::READONLY)
         .keys(Keys::counted(2, Access::READ))
-        .categories(Categories::SCRIPTING)
         .summary("Runs a Lua script, and refuses its writes.")
         .arguments("script:string numkeys:integer [key:key...] [arg:string...]")
         .complexity("That of the Lua code and its commands.")
@@ -57,15 +48,8 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .running(ScriptSource::Digest)
         .command("evalsha", AtLeast(3), eval_sha)
-        .flags(
-            Flags::NOSCRIPT
-                | Flags::STALE
-                | Flags::SKIP_MONITOR
-                | Flags::NO_MANDATORY_KEYS
-                | Flags::MAY_REPLICATE,
-        )
+        .flags(RUNS_CODE | Flags::MAY_REPLICATE)
         .keys(Keys::counted(2, Access::RW | Access::ACCESS | Access::UPDATE))
-        .categories(Categories::SCRIPTING)
         .summary("Runs the Lua script with this digest.")
         .arguments("sha1:string numkeys:integer [key:key...] [arg:string...]")
         .complexity("That of the Lua code and its commands.")
@@ -73,15 +57,8 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .running(ScriptSource::Digest)
         .command("evalsha_ro", AtLeast(3), eval_sha)
-        .flags(
-            Flags::READONLY
-                | Flags::NOSCRIPT
-                | Flags::STALE
-                | Flags::SKIP_MONITOR
-                | Flags::NO_MANDATORY_KEYS,
-        )
+        .flags(RUNS_CODE | Flags::READONLY)
         .keys(Keys::counted(2, Access::READ))
-        .categories(Categories::SCRIPTING)
         .summary("Runs the Lua script with this digest, and refuses its writes.")
         .arguments("sha1:string numkeys:integer [key:key...] [arg:string...]")
         .complexity("That of the Lua code and its commands.")
@@ -89,15 +66,8 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .running(ScriptSource::Function)
         .command("fcall", AtLeast(3), fcall)
-        .flags(
-            Flags::NOSCRIPT
-                | Flags::STALE
-                | Flags::SKIP_MONITOR
-                | Flags::NO_MANDATORY_KEYS
-                | Flags::MAY_REPLICATE,
-        )
+        .flags(RUNS_CODE | Flags::MAY_REPLICATE)
         .keys(Keys::counted(2, Access::RW | Access::ACCESS | Access::UPDATE))
-        .categories(Categories::SCRIPTING)
         .summary("Runs a function of a library.")
         .arguments("function:string numkeys:integer [key:key...] [arg:string...]")
         .complexity("That of the function and its commands.")
@@ -105,24 +75,15 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .running(ScriptSource::Function)
         .command("fcall_ro", AtLeast(3), fcall)
-        .flags(
-            Flags::READONLY
-                | Flags::NOSCRIPT
-                | Flags::STALE
-                | Flags::SKIP_MONITOR
-                | Flags::NO_MANDATORY_KEYS,
-        )
+        .flags(RUNS_CODE | Flags::READONLY)
         .keys(Keys::counted(2, Access::READ))
-        .categories(Categories::SCRIPTING)
         .summary("Runs a function of a library, and refuses its writes.")
         .arguments("function:string numkeys:integer [key:key...] [arg:string...]")
         .complexity("That of the function and its commands.")
         .since("7.0.0");
-    group.container("script").summary("Manages Lua scripts.").since("2.6.0");
     group
         .immediate("script|debug", Exactly(3), debug)
         .flags(Flags::NOSCRIPT)
-        .categories(Categories::SCRIPTING)
         .summary("Accepts only NO, since there is no debugger.")
         .arguments("mode(yes=YES|sync=SYNC|no=NO)")
         .complexity("O(1)")
@@ -130,7 +91,6 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .immediate("script|exists", AtLeast(3), exists)
         .flags(Flags::NOSCRIPT)
-        .categories(Categories::SCRIPTING)
         .tips(&["request_policy:all_shards", "response_policy:agg_logical_and"])
         .summary("Tells for each digest whether EVALSHA knows it.")
         .arguments("sha1:string...")
@@ -139,7 +99,6 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .immediate("script|show", Exactly(3), show)
         .flags(Flags::NOSCRIPT | Flags::STALE)
-        .categories(Categories::SCRIPTING)
         .summary("Returns the text of the script with a digest.")
         .arguments("sha1:string")
         .complexity("O(1)")
@@ -147,7 +106,6 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .immediate("script|flush", AtLeast(2), flush)
         .flags(Flags::NOSCRIPT)
-        .categories(Categories::SCRIPTING)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .summary("Forgets every script.")
         .arguments("[flush-type(async=ASYNC|sync=SYNC)@6.2.0]")
@@ -157,14 +115,12 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .immediate("script|help", Exactly(2), help::show)
         .flags(Flags::LOADING | Flags::STALE)
-        .categories(Categories::SCRIPTING)
         .summary("Lists the subcommands and what each is for.")
         .complexity("O(1)")
         .since("5.0.0");
     group
         .immediate("script|kill", Exactly(2), kill)
         .flags(Flags::NOSCRIPT | Flags::ALLOW_BUSY)
-        .categories(Categories::SCRIPTING)
         .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
         .summary("Stops a running script that has not written yet.")
         .complexity("O(1)")
@@ -172,7 +128,6 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .command("script|load", Exactly(3), load)
         .flags(Flags::NOSCRIPT | Flags::STALE)
-        .categories(Categories::SCRIPTING)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .summary("Compiles a script and keeps it for EVALSHA.")
         .arguments("script:string")

@@ -17,11 +17,12 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Manages the consumer groups of a stream.")
         .complexity("Depends on the subcommand.")
         .since("5.0.0");
+
+    let mut group = commands.group("stream", Categories::STREAM);
     group
         .command("xgroup|create", AtLeast(5), create)
         .flags(Flags::WRITE | Flags::DENYOOM)
         .keys(Keys::at(2, Access::RW | Access::INSERT))
-        .categories(Categories::STREAM)
         .summary("Adds a consumer group to a stream.")
         .arguments(
             "key:key group:string id-selector(id:string|new-id=$) [mkstream=MKSTREAM] \
@@ -33,7 +34,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .command("xgroup|createconsumer", Exactly(5), create_consumer)
         .flags(Flags::WRITE | Flags::DENYOOM)
         .keys(Keys::at(2, Access::RW | Access::INSERT))
-        .categories(Categories::STREAM)
         .summary("Adds a consumer to a group.")
         .arguments("key:key group:string consumer:string")
         .complexity("O(log N)")
@@ -42,7 +42,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .command("xgroup|delconsumer", Exactly(5), remove_consumer)
         .flags(Flags::WRITE)
         .keys(Keys::at(2, Access::RW | Access::DELETE))
-        .categories(Categories::STREAM)
         .summary("Removes a consumer with its pending entries.")
         .arguments("key:key group:string consumer:string")
         .complexity("O(log N) for each of its pending entries")
@@ -51,7 +50,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .command("xgroup|destroy", Exactly(4), destroy)
         .flags(Flags::WRITE)
         .keys(Keys::at(2, Access::RW | Access::DELETE))
-        .categories(Categories::STREAM)
         .summary("Removes a group with its consumers.")
         .arguments("key:key group:string")
         .complexity("O(N) for N consumers and pending entries")
@@ -59,7 +57,6 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .immediate("xgroup|help", Exactly(2), help::show)
         .flags(Flags::LOADING | Flags::STALE)
-        .categories(Categories::STREAM)
         .summary("Lists the subcommands.")
         .complexity("O(1)")
         .since("5.0.0");
@@ -67,7 +64,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .command("xgroup|setid", AtLeast(5), set_id)
         .flags(Flags::WRITE)
         .keys(Keys::at(2, Access::CHANGED))
-        .categories(Categories::STREAM)
         .summary("Sets the id after which a group continues.")
         .arguments(
             "key:key group:string id-selector(id:string|new-id=$) \

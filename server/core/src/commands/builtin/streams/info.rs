@@ -24,11 +24,12 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Describes streams, groups and consumers.")
         .complexity("Depends on the subcommand.")
         .since("5.0.0");
+
+    let mut group = commands.group("stream", Categories::STREAM);
     group
         .command("xinfo|consumers", Exactly(4), consumers)
         .flags(Flags::READONLY)
         .keys(Keys::at(2, Access::READ))
-        .categories(Categories::STREAM)
         .tips(&["nondeterministic_output"])
         .summary("Describes the consumers of a group.")
         .arguments("key:key group:string")
@@ -38,7 +39,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .command("xinfo|groups", Exactly(3), groups)
         .flags(Flags::READONLY)
         .keys(Keys::at(2, Access::READ))
-        .categories(Categories::STREAM)
         .summary("Describes the groups of a stream.")
         .arguments("key:key")
         .complexity("O(log N) for each group")
@@ -46,7 +46,6 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .immediate("xinfo|help", Exactly(2), help::show)
         .flags(Flags::LOADING | Flags::STALE)
-        .categories(Categories::STREAM)
         .summary("Lists the subcommands.")
         .complexity("O(1)")
         .since("5.0.0");
@@ -54,7 +53,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .command("xinfo|stream", AtLeast(3), stream)
         .flags(Flags::READONLY)
         .keys(Keys::at(2, Access::READ))
-        .categories(Categories::STREAM)
         .summary("Describes a stream.")
         .arguments("key:key [full-block{full=FULL [count:integer=COUNT]}]")
         .complexity("O(log N) for each returned item")
