@@ -72,13 +72,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("6.0.0")
         .changed("6.2.0", "Rules can name channels.")
         .changed("7.0.0", "Shows selectors; patterns of keys and channels are shown as rules.");
-    group
-        .scoped(Scope::Tenant)
-        .immediate("acl|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("6.0.0");
+    group.scoped(Scope::Tenant).help("acl|help").since("6.0.0");
     group
         .scoped(Scope::Server)
         .immediate("acl|list", Exactly(2), list)

@@ -1,10 +1,21 @@
-//! The replies of the HELP subcommands.
+//! The HELP subcommands.
 
-use ferrokit_module::{Outcome, syntax};
+use ferrokit_module::{Arity, Declaration, Flags, Outcome, syntax};
 use ferrokit_protocol::{Reply, shown};
 use ferrokit_redis::Refusal;
 
 use crate::commands::context::Context;
+use crate::commands::declaring::Group;
+
+impl Group<'_> {
+    /// Declares the subcommand `container|help`.
+    pub fn help(&mut self, name: &'static str) -> &mut Declaration {
+        self.immediate(name, Arity::Exactly(2), show)
+            .flags(Flags::LOADING | Flags::STALE)
+            .summary("Lists the subcommands and what each is for.")
+            .complexity("O(1)")
+    }
+}
 
 /// Refuses a subcommand that is unknown or has too many arguments.
 pub fn wrong_subcommand(cx: &Context<'_>, container: &str) -> Refusal {

@@ -8,7 +8,6 @@ use ferrokit_protocol::{Reply, SlotSet};
 use ferrokit_redis::{Refusal, Result};
 
 use super::arguments::slot_at;
-use super::help;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::session::Modes;
@@ -31,12 +30,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Reports on the running or the last collection.")
         .complexity("O(1)")
         .since("8.6.0");
-    group
-        .immediate("hotkeys|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("8.6.1");
+    group.help("hotkeys|help").since("8.6.1");
     group
         .immediate("hotkeys|reset", Exactly(2), reset)
         .flags(FLAGS)

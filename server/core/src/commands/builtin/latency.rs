@@ -7,7 +7,6 @@ use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::shown;
 use ferrokit_redis::Refusal;
 
-use super::help;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::entry::CommandEntry;
@@ -34,12 +33,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("event:string")
         .complexity("O(1)")
         .since("2.8.13");
-    group
-        .immediate("latency|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("2.8.13");
+    group.help("latency|help").since("2.8.13");
     group
         .immediate("latency|histogram", AtLeast(2), histogram)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)

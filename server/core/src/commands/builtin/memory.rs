@@ -7,7 +7,6 @@ use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_redis::Refusal;
 
-use super::help;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::tenancy::Scope;
@@ -28,13 +27,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Explains in words whether memory use looks healthy.")
         .complexity("O(1)")
         .since("4.0.0");
-    group
-        .scoped(Scope::Tenant)
-        .immediate("memory|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("4.0.0");
+    group.scoped(Scope::Tenant).help("memory|help").since("4.0.0");
     group
         .scoped(Scope::Server)
         .immediate("memory|malloc-stats", Exactly(2), malloc_stats)

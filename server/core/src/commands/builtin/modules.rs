@@ -5,7 +5,6 @@ use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::Reply;
 use ferrokit_redis::Refusal;
 
-use super::help;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::registry::{ListedModule, Registry};
@@ -18,13 +17,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .container("module")
         .summary("Manages extensions of the server.")
         .since("4.0.0");
-    group
-        .scoped(Scope::Tenant)
-        .immediate("module|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("5.0.0");
+    group.scoped(Scope::Tenant).help("module|help").since("5.0.0");
     group
         .scoped(Scope::Tenant)
         .immediate("module|list", Exactly(2), list)

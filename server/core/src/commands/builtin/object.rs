@@ -8,7 +8,6 @@ use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_protocol::parse_integer;
 use ferrokit_redis::{Refusal, Value};
 
-use super::help;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 
@@ -35,12 +34,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("key:key")
         .complexity("O(1)")
         .since("4.0.0");
-    group
-        .immediate("object|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("6.2.0");
+    group.help("object|help").since("6.2.0");
     group
         .command("object|idletime", Exactly(3), idle_time)
         .flags(Flags::READONLY)

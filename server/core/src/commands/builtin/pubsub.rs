@@ -23,12 +23,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .container("pubsub")
         .summary("Shows channels and how many subscribers they have.")
         .since("2.8.0");
-    group
-        .immediate("pubsub|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("6.2.0");
+    group.help("pubsub|help").since("6.2.0");
 
     let mut group = commands.group("pubsub", Categories::PUBSUB);
     group

@@ -22,12 +22,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) where N is the number of entries returned")
         .since("2.2.12")
         .changed("4.0.0", "Entries show the address and the name of the client.");
-    group
-        .immediate("slowlog|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("6.2.0");
+    group.help("slowlog|help").since("6.2.0");
     group
         .immediate("slowlog|len", Exactly(2), |cx| len(&cx.services.statistics.slow_log, cx.reply))
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
@@ -67,12 +62,7 @@ fn declare_command_log(commands: &mut Commands) {
         )
         .complexity("O(N) where N is the number of entries returned")
         .since("8.1.0");
-    group
-        .immediate("commandlog|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("8.1.0");
+    group.help("commandlog|help").since("8.1.0");
     group
         .immediate("commandlog|len", Exactly(3), |cx| len(named_log(cx, 2)?, cx.reply))
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)

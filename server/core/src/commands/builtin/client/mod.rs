@@ -8,7 +8,6 @@ use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_redis::Refusal;
 
-use super::help;
 use crate::clients::client::ClientFlags;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
@@ -52,10 +51,7 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
-        .immediate("client|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
+        .help("client|help")
         .since("5.0.0");
     group
         .treated(Treatment::KEEPS_CACHING)

@@ -8,7 +8,6 @@ use ferrokit_module::{Access, Categories, Flags, KeyPlace, Outcome};
 use ferrokit_protocol::Command;
 use ferrokit_redis::{Refusal, glob};
 
-use super::help;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::entry::CommandEntry;
@@ -50,12 +49,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("command:string [arg:string...]")
         .complexity("O(N) where N is the number of arguments to the command")
         .since("7.0.0");
-    group
-        .immediate("command|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("5.0.0");
+    group.help("command|help").since("5.0.0");
     group
         .immediate("command|info", AtLeast(2), info)
         .flags(Flags::LOADING | Flags::STALE)

@@ -12,7 +12,7 @@ use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_redis::Refusal;
 
 use self::execution::{Code, Program, execute};
-use super::{functions, help};
+use super::functions;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::entry::ScriptSource;
@@ -112,12 +112,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) for N scripts")
         .since("2.6.0")
         .changed("6.2.0", "Takes `ASYNC` and `SYNC`.");
-    group
-        .immediate("script|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("5.0.0");
+    group.help("script|help").since("5.0.0");
     group
         .immediate("script|kill", Exactly(2), kill)
         .flags(Flags::NOSCRIPT | Flags::ALLOW_BUSY)

@@ -54,12 +54,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("key:key group:string")
         .complexity("O(N) for N consumers and pending entries")
         .since("5.0.0");
-    group
-        .immediate("xgroup|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands.")
-        .complexity("O(1)")
-        .since("5.0.0");
+    group.help("xgroup|help").summary("Lists the subcommands.").since("5.0.0");
     group
         .command("xgroup|setid", AtLeast(5), set_id)
         .flags(Flags::WRITE)

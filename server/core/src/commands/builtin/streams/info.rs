@@ -43,12 +43,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("key:key")
         .complexity("O(log N) for each group")
         .since("5.0.0");
-    group
-        .immediate("xinfo|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands.")
-        .complexity("O(1)")
-        .since("5.0.0");
+    group.help("xinfo|help").summary("Lists the subcommands.").since("5.0.0");
     group
         .command("xinfo|stream", AtLeast(3), stream)
         .flags(Flags::READONLY)
