@@ -3,6 +3,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`leb128`] | numbers of variable length, in stored formats |
+//! | [`Fields`] | fields of fixed length, in stored formats |
 //! | [`units`] | sizes and times as text, such as `64MiB` |
 //! | [`calendar`] | dates, and days since 1970 |
 //! | [`pace`] | pauses in long loops of async code |
@@ -11,6 +12,7 @@
 #![deny(unsafe_code)]
 
 pub mod calendar;
+mod fields;
 pub mod leb128;
 pub mod pace;
 pub mod sort;
@@ -18,4 +20,5 @@ pub mod units;
 #[expect(unsafe_code, reason = "a wrapper of a future pins and drops it in place")]
 mod unsafe_pin;
 
+pub use fields::Fields;
 pub use unsafe_pin::{CompiledOnce, compiled_once};

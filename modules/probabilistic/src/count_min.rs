@@ -15,7 +15,7 @@ use crate::errors::{
     DAMAGED, FOREIGN_PAYLOAD, MERGE_OVERFLOW, NO_SKETCH, NO_SKETCHES, SKETCH_DEPTH, SKETCH_ERROR,
     SKETCH_EXISTS, SKETCH_PROBABILITY, SKETCH_WIDTH, SKETCHES_DIFFER, TOO_LARGE, require,
 };
-use crate::fields::{Fields, Record};
+use crate::fields::{Record, state_fields};
 use crate::murmur::hash_32;
 use crate::payload::{self, MALFORMED, number};
 use crate::steps::{add_counted, add_words};
@@ -81,7 +81,7 @@ impl Info {
     }
 
     fn parse(state: &[u8]) -> Option<Self> {
-        let mut fields = Fields::of_state(state)?;
+        let mut fields = state_fields(state)?;
         let dimensions = Dimensions { width: fields.u32()?, depth: fields.u32()? };
         let count = fields.u64()?;
         (fields.is_empty() && dimensions.check().is_ok()).then_some(Self { dimensions, count })

@@ -1,35 +1,14 @@
 //! The fields of states and headers. Numbers are little-endian.
 
+pub(crate) use ferrokit_primitives::Fields;
+
 /// The first byte of each state.
 const FORMAT: u8 = 1;
 
-/// Takes fields from the front of a record. Each method returns `None` at its end.
-pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
-
-macro_rules! numbers {
-    ($($number:ident)+) => {$(
-        #[inline]
-        pub(crate) fn $number(&mut self) -> Option<$number> {
-            let (bytes, rest) = self.0.split_first_chunk()?;
-            self.0 = rest;
-            Some($number::from_le_bytes(*bytes))
-        }
-    )+};
-}
-
-impl<'a> Fields<'a> {
-    /// The fields behind the format. `None` for another format.
-    #[inline]
-    pub(crate) fn of_state(state: &'a [u8]) -> Option<Self> {
-        state.strip_prefix(&[FORMAT]).map(Self)
-    }
-
-    numbers!(u8 u16 u32 u64 f64);
-
-    #[inline]
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
+/// The fields behind the format. `None` for another format.
+#[inline]
+pub(crate) fn state_fields(state: &[u8]) -> Option<Fields<'_>> {
+    state.strip_prefix(&[FORMAT]).map(Fields)
 }
 
 /// Joins fields to a record.

@@ -7,7 +7,7 @@ use super::blocked::Blocked;
 use super::classic::Chain;
 use super::{ERROR_RATE_MAX, Info, Layout, Options};
 use crate::errors::{DAMAGED, ERROR_RATE_RANGE, NO_CAPACITY, TOO_LARGE, require};
-use crate::fields::{Fields, Record};
+use crate::fields::{Record, state_fields};
 
 const BLOCKED: u8 = 0;
 const CLASSIC: u8 = 1;
@@ -44,7 +44,7 @@ impl State {
 
     #[inline]
     pub(super) fn parse(state: &[u8]) -> Option<Self> {
-        let mut fields = Fields::of_state(state)?;
+        let mut fields = state_fields(state)?;
         let expansion = fields.u32()?;
         let shape = match fields.u8()? {
             BLOCKED => Shape::Blocked(Blocked::parse(&mut fields)?),

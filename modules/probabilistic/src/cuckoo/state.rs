@@ -6,7 +6,7 @@ use ferrokit_module::types::ValueReader;
 use super::{EXPANSION_MAX, Info, Options};
 use crate::array::{Array, STRIPE_BYTES};
 use crate::errors::{CUCKOO_CAPACITY, DAMAGED, TOO_LARGE, out_of_range, require};
-use crate::fields::{Fields, Record};
+use crate::fields::{Fields, Record, state_fields};
 
 /// Sub-filters of one size have an item in the same two buckets. So this many of them share their
 /// blocks, and a lookup reads the same pages for all.
@@ -58,7 +58,7 @@ impl State {
     }
 
     pub(super) fn parse(state: &[u8]) -> Option<Self> {
-        Self::parse_header(Fields::of_state(state)?)
+        Self::parse_header(state_fields(state)?)
     }
 
     pub(super) fn encode(&self) -> Record {

@@ -11,7 +11,7 @@ use super::centroids::{self, Centroid};
 use crate::errors::{
     DAMAGED, NO_COMPRESSION, NO_DIGEST, WEIGHT_OVERFLOW, compression_above, require,
 };
-use crate::fields::{Fields, Record};
+use crate::fields::{Fields, Record, state_fields};
 
 /// So that each rank fits a reply.
 const OBSERVATIONS_MAX: u64 = i64::MAX.cast_unsigned();
@@ -69,7 +69,7 @@ impl Info {
 
     #[inline]
     pub(super) fn parse(value: &ValueReader<'_>) -> Option<Self> {
-        let mut fields = Fields::of_state(value.state())?;
+        let mut fields = state_fields(value.state())?;
         let mut info = Self::new(fields.u32()?).ok()?;
         info.observations = fields.u64()?;
         info.min = fields.f64()?;

@@ -7,7 +7,7 @@ use crate::array::Array;
 use crate::errors::{
     DAMAGED, NO_TOP_K, TOO_LARGE, TOP_K_COUNT, TOP_K_DECAY, TOP_K_DEPTH, TOP_K_WIDTH, require,
 };
-use crate::fields::{Fields, Record};
+use crate::fields::{Record, state_fields};
 
 /// The most rows.
 pub const DEPTH_MAX: u32 = 4096;
@@ -47,7 +47,7 @@ impl Options {
     }
 
     pub(super) fn parse(state: &[u8]) -> Option<Self> {
-        let mut fields = Fields::of_state(state)?;
+        let mut fields = state_fields(state)?;
         let options = Self {
             k: fields.u32()?,
             width: fields.u32()?,
