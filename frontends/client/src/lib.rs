@@ -37,7 +37,7 @@ mod streams;
 mod task;
 mod transaction;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use ferrokit_primitives::lock;
 
 pub use client::{Client, connect, connect_with};
 pub use commits::{Commits, Cursor, Event, EventKind, Start};
@@ -54,10 +54,6 @@ pub use ferrokit_transact::{
 pub use options::{Options, Tls};
 pub use streams::{Backup, Watch};
 pub use transaction::Transaction;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 fn copy(bytes: impl AsRef<[u8]>) -> Bytes {
     Bytes::copy_from_slice(bytes.as_ref())

@@ -2,11 +2,12 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use std::task::Poll;
 
 use async_lock::Semaphore;
 use ferrokit_engine::{Env, block_on};
+use ferrokit_primitives::lock;
 
 use crate::oneshot::{Sender, oneshot};
 use crate::{Error, Reason, Result};
@@ -51,7 +52,7 @@ impl QueryThreads {
         let start = Arc::new(Mutex::new(Some(start)));
         let _canceller = Canceller { signal: Some(signal), start: Arc::clone(&start) };
         let job = move || {
-            let mut running = locked(&start);
+            let mut running = lock(&start);
             let outcome = running.take().and_then(|start| run_until(cancelled, start()));
             drop((running, permit));
             if let Some(outcome) = outcome {
@@ -68,7 +69,7 @@ impl QueryThreads {
     }
 
     fn thread(&self, env: &Env) -> Result<mpsc::Sender<Job>> {
-        if let Some(thread) = locked(&self.idle).pop() {
+        if let Some(thread) = lock(&self.idle).pop() {
             return Ok(thread);
         }
         let (thread, jobs) = mpsc::channel::<Job>();
@@ -80,7 +81,7 @@ impl QueryThreads {
     }
 
     fn keep(&self, thread: mpsc::Sender<Job>) {
-        let mut idle = locked(&self.idle);
+        let mut idle = lock(&self.idle);
         idle.push(thread);
         idle.truncate(IDLE_MAX);
     }
@@ -90,7 +91,7 @@ impl<S> Drop for Canceller<S> {
     fn drop(&mut self) {
         self.signal = None;
         if CAN_CANCEL {
-            *locked(&self.start) = None;
+            *lock(&self.start) = None;
         }
     }
 }
@@ -105,8 +106,4 @@ fn run_until<T>(cancelled: impl Future, future: impl Future<Output = T>) -> Opti
         }
         future.as_mut().poll(context).map(Some)
     }))
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

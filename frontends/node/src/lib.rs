@@ -32,14 +32,10 @@ mod store;
 mod transport;
 mod worker;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use ferrokit_primitives::lock;
 
 pub use config::{ClusterConfig, Config, Role, Tls};
 pub use ferrokit_cluster::PeerTls;
 pub use monitor::Monitor;
 pub use node::Node;
 pub use permissions::{Prefix, User};
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

@@ -37,7 +37,7 @@ mod store;
 mod survey;
 pub mod wire;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use ferrokit_primitives::lock;
 
 pub use cluster::{Application, Cluster, Config, Options};
 pub use discovery::is_clone;
@@ -57,7 +57,3 @@ pub type NodeId = u64;
 
 /// The number of a Raft group.
 pub type GroupId = u64;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

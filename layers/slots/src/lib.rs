@@ -29,7 +29,8 @@ mod simulation;
 pub mod wire;
 
 use std::ops::RangeInclusive;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ferrokit_primitives::lock;
 
 pub use agent::{Agent, Config, Kept, Restoration};
 pub use data::{Arrival, Backlog, Data, Departure, Duty, Follower, Precision, Volume};
@@ -42,10 +43,6 @@ pub const PROTOCOLS: RangeInclusive<u32> = 1..=1;
 
 /// No node has this number.
 const NO_NODE: NodeId = 0;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 fn refuse<T>(why: impl Into<String>) -> Result<T, MapError> {
     Err(MapError::Refused(why.into()))

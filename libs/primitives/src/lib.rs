@@ -20,5 +20,12 @@ pub mod units;
 #[expect(unsafe_code, reason = "a wrapper of a future pins and drops it in place")]
 mod unsafe_pin;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 pub use fields::Fields;
 pub use unsafe_pin::{CompiledOnce, compiled_once};
+
+/// Locks a mutex, even if a thread has panicked while it held it.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

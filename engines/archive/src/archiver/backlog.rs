@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use ferrokit_engine::Result;
+use ferrokit_primitives::lock;
 
 use super::runner::Steps;
-use super::shared::{Shared, Task, lock, stopped};
+use super::shared::{Shared, Task, stopped};
 
 const PERIOD: Duration = Duration::from_millis(100);
 /// So much is kept even on a full device.

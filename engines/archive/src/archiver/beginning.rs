@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{ChangePosition, Error, ErrorKind, LogHistory, Result, UnixMillis};
+use ferrokit_primitives::lock;
 
-use super::shared::{Connection, Shared, lock, stopped};
+use super::shared::{Connection, Shared, stopped};
 use crate::catalog::{Catalog, END_OF_TIME};
 use crate::names::{TimelineId, TimelineName};
 use crate::objects::{Objects, Owner};

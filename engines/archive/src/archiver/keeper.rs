@@ -4,9 +4,10 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use ferrokit_engine::{Durability, Error, ErrorKind, Result, UnixMillis};
+use ferrokit_primitives::lock;
 
 use super::runner::Steps;
-use super::shared::{Connection, Current, Shared, Task, lock, millis, stopped};
+use super::shared::{Connection, Current, Shared, Task, millis, stopped};
 use crate::catalog::{Catalog, END_OF_TIME};
 use crate::checkpoint::Manifest;
 use crate::listing::spans_of;

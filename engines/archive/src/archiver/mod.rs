@@ -19,6 +19,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use ferrokit_engine::{ChangePosition, EngineUrl, Error, ErrorKind, KvEngine, Result};
+use ferrokit_primitives::lock;
 use ferrokit_storage::Host;
 use ferrokit_storage::identity::Identity;
 
@@ -26,7 +27,7 @@ use self::backlog::Backlog;
 use self::keeper::Keeper;
 pub use self::options::{ArchiveOptions, ArchiveStatus};
 use self::runner::Runner;
-use self::shared::{Shared, State, Task, is_refusal, lock, stopped};
+use self::shared::{Shared, State, Task, is_refusal, stopped};
 use self::shipper::Shipper;
 use crate::location::Archive;
 use crate::store_files::StoreFiles;

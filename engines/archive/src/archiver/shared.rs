@@ -4,6 +4,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use ferrokit_engine::{Changes, DeltaFeed, Error, ErrorKind, KvEngine, Result, UnixMillis};
+use ferrokit_primitives::lock;
 use ferrokit_storage::{Host, KeyRing};
 
 use super::ArchiveOptions;
@@ -164,10 +165,6 @@ impl Shared {
         let waited = self.changed.wait_timeout_while(self.state(), patience, is_pending);
         waited.unwrap_or_else(PoisonError::into_inner).0
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(super) fn stopped() -> Error {

@@ -7,10 +7,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use ferrokit_engine::{ChangePosition, DeltaBatch, DeltaFeed, Result, UnixMillis};
+use ferrokit_primitives::lock;
 
 use super::beginning::{self, CLOCK_STEP_MS_MAX, is_gap, move_feed};
 use super::runner::Steps;
-use super::shared::{Connection, Current, Shared, Task, lock, stopped};
+use super::shared::{Connection, Current, Shared, Task, stopped};
 use crate::names::{Name, SegmentName, TimelineName};
 use crate::segment::SegmentWriter;
 

@@ -8,10 +8,11 @@ use std::cell::Cell;
 use std::collections::HashSet;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use ferrokit_engine::{Error, Result, UnixMillis};
+use ferrokit_primitives::lock;
 
 use super::early_flush;
 use super::erasure::Erased;
@@ -130,10 +131,6 @@ pub(super) enum Outcome {
     /// All parts are finished. These tables replace the inputs.
     Merged(Vec<NewTable>),
     Failed(Error),
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Schedule {

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::lock;
 use rustix::fs::{FlockOperation, flock};
 
 use super::emulated::{check_growth, whole_pages};
@@ -137,16 +138,16 @@ impl Pmem for FilePmem {
         );
         if len > 0 {
             let pages = offset / self.page_bytes..(offset + len).div_ceil(self.page_bytes);
-            locked(&self.flushed).extend(pages);
+            lock(&self.flushed).extend(pages);
         }
     }
 
     fn fence(&self) -> Result<()> {
-        let mut syncing = locked(&self.syncing);
+        let mut syncing = lock(&self.syncing);
         if let Some(failure) = &syncing.failure {
             return Err(failure.clone().into_poison());
         }
-        let pages = std::mem::take(&mut *locked(&self.flushed));
+        let pages = std::mem::take(&mut *lock(&self.flushed));
         if pages.is_empty() {
             return Ok(());
         }
@@ -163,10 +164,6 @@ impl Pmem for FilePmem {
         let bytes = WORD_BYTES * values.len() as u64;
         self.flush(first_word as u64 * WORD_BYTES, bytes);
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns the runs of consecutive pages, as first page and count.
@@ -215,16 +212,16 @@ mod tests {
         pmem.flush(10, 1);
         pmem.flush(pmem.page_bytes - 1, 2);
         pmem.flush(5 * pmem.page_bytes, 1);
-        assert_eq!(runs(&locked(&pmem.flushed)), [(0, 2), (5, 1)]);
+        assert_eq!(runs(&lock(&pmem.flushed)), [(0, 2), (5, 1)]);
         pmem.fence().unwrap();
-        assert!(locked(&pmem.flushed).is_empty());
+        assert!(lock(&pmem.flushed).is_empty());
     }
 
     #[test]
     fn a_failed_sync_poisons() {
         let dir = ScratchDir::new("file-poison");
         let pmem = FilePmem::open(&dir.path("region"), 1 << 16).unwrap();
-        locked(&pmem.syncing).fail_next = true;
+        lock(&pmem.syncing).fail_next = true;
         pmem.flush(0, 8);
         assert_eq!(pmem.fence().unwrap_err().kind(), ErrorKind::Io);
         for _ in 0..2 {

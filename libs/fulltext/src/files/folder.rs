@@ -9,8 +9,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use ferrokit_primitives::lock;
 use tantivy::directory::OwnedBytes;
 
 use super::mapping;
@@ -133,8 +134,4 @@ impl Drop for SegmentFile {
 fn remove(path: &Path) {
     // A file that stays does no harm, and the next load tries again.
     let _ = fs::remove_file(path);
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -10,9 +10,10 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{Edit, Splices};
+use ferrokit_primitives::lock;
 use ferrokit_storage::Notify;
 
 use super::Manifest;
@@ -51,10 +52,6 @@ pub(crate) struct Subscription {
     id: u64,
     inbox: Arc<Inbox>,
     readers: Arc<LongReaders>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl LongReaders {
