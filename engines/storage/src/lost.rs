@@ -1,6 +1,9 @@
 //! The files that repairs leave in the directory of a store.
 
+use std::io;
+
 use ferrokit_engine::{Error, ErrorKind, Result};
+use rustix::io::Errno;
 
 use crate::atomic_file::join;
 use crate::fs::Fs;
@@ -31,5 +34,20 @@ fn is_lost(name: &str) -> bool {
     match name.split_once('-') {
         Some((stem, number)) => stem == LOST_DIRECTORY && number.parse::<u64>().is_ok(),
         None => name == LOST_DIRECTORY,
+    }
+}
+
+/// Whether the failure to read a file means that its data are lost. It does not if this process may not
+/// read them, or has too few resources. A repair must then leave the file alone.
+pub fn tells_of_damage(error: &Error) -> bool {
+    let is_ours = |cause: &io::Error| {
+        matches!(cause.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::OutOfMemory)
+            || matches!(Errno::from_io_error(cause), Some(Errno::MFILE | Errno::NFILE))
+    };
+    let cause = std::error::Error::source(error).and_then(|it| it.downcast_ref());
+    match error.kind() {
+        ErrorKind::Corruption | ErrorKind::NotFound => true,
+        ErrorKind::Io => !cause.is_some_and(is_ours),
+        _ => false,
     }
 }

@@ -17,34 +17,16 @@ pub use repair::{Repaired, repair};
 pub use verify::{Verified, verify};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_storage::lost::tells_of_damage;
 
 /// Adds an error that indicates damage to `damage`, and returns `None`. Other errors propagate.
 fn as_damage<T>(result: Result<T>, damage: &mut Vec<Error>) -> Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
-        Err(error) if is_damage(&error) => {
+        Err(error) if tells_of_damage(&error) => {
             damage.push(error);
             Ok(None)
         }
         Err(error) => Err(error),
-    }
-}
-
-/// Returns whether an error means lost data, as opposed to a lack of permission or memory.
-fn is_damage(error: &Error) -> bool {
-    match error.kind() {
-        ErrorKind::Corruption | ErrorKind::NotFound => true,
-        ErrorKind::Io => {
-            let source = std::error::Error::source(error);
-            let source = source.and_then(|it| it.downcast_ref::<std::io::Error>());
-            let is_ours = |it: &std::io::Error| {
-                matches!(
-                    it.kind(),
-                    std::io::ErrorKind::PermissionDenied | std::io::ErrorKind::OutOfMemory
-                )
-            };
-            !source.is_some_and(is_ours)
-        }
-        _ => false,
     }
 }

@@ -28,8 +28,8 @@ use std::io;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
 use ferrokit_primitives::sort;
+use ferrokit_storage::lost::tells_of_damage;
 use ferrokit_storage::{DirLock, Host};
-use rustix::io::Errno;
 
 use crate::tables::sst;
 
@@ -54,21 +54,6 @@ fn lock_to_read(host: &Host, directory: &str) -> Result<Option<Box<dyn DirLock>>
 fn io_kind(error: &Error) -> Option<io::ErrorKind> {
     let source = std::error::Error::source(error)?;
     source.downcast_ref::<io::Error>().map(io::Error::kind)
-}
-
-/// Whether an error means that data are lost. It does not if this process may not read them, or has
-/// too few resources.
-fn tells_of_damage(error: &Error) -> bool {
-    match error.kind() {
-        ErrorKind::Corruption | ErrorKind::NotFound => true,
-        ErrorKind::Io => {
-            let source = std::error::Error::source(error);
-            let errno = source.and_then(|it| Errno::from_io_error(it.downcast_ref()?));
-            let is_ours = [Errno::MFILE, Errno::NFILE, Errno::NOMEM].map(Some).contains(&errno);
-            !is_ours && io_kind(error) != Some(io::ErrorKind::PermissionDenied)
-        }
-        _ => false,
-    }
 }
 
 /// Adds an error to `damage` if it means that data are lost, and returns other errors.

@@ -12,6 +12,7 @@ use ferrokit_engine::{
 };
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 use ferrokit_storage::{Host, OpenMode};
+use rustix::io::Errno;
 
 use super::*;
 use crate::LsmEngine;
