@@ -35,12 +35,7 @@ pub(crate) fn declare(commands: &mut Commands, regions: &Arc<Regions>) {
     let mut group = commands.group("server", Categories::empty());
     group.container("region").summary("Manages the regions that all take writes.").since(SINCE);
     declare_changes(&mut group, regions);
-    group
-        .immediate("region|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since(SINCE);
+    group.help("region|help").since(SINCE);
     group
         .command_with("region|link", Exactly(2), regions, link)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_MULTI | Flags::STALE)

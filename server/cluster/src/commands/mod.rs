@@ -49,13 +49,7 @@ pub(crate) fn declare(commands: &mut Commands, mode: &Mode) {
         .container("cluster")
         .summary("Describes the cluster and its hash slots.")
         .since("3.0.0");
-    group
-        .scoped(Scope::Tenant)
-        .immediate("cluster|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("5.0.0");
+    group.scoped(Scope::Tenant).help("cluster|help").since("5.0.0");
     describing::declare(&mut group, mode);
     slots::declare(&mut group, mode);
     slot_stats::declare(&mut group, mode);

@@ -87,12 +87,7 @@ pub(crate) fn declare(commands: &mut Commands, peers: &Peers) {
         .arguments("name:string")
         .complexity("O(1). In the background, O(N) where N is the size of the store.")
         .since("8.8.0");
-    group
-        .immediate("tenant|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("8.8.0");
+    group.help("tenant|help").since("8.8.0");
     import::declare(&mut group, peers);
     reports::declare(&mut group);
 }

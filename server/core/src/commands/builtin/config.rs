@@ -31,13 +31,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) when N is the number of configuration parameters provided")
         .since("2.0.0")
         .changed("7.0.0", "Takes several patterns.");
-    group
-        .scoped(Scope::Tenant)
-        .immediate("config|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("5.0.0");
+    group.scoped(Scope::Tenant).help("config|help").since("5.0.0");
     group
         .scoped(Scope::Tenant)
         .immediate("config|resetstat", Exactly(2), reset_stat)

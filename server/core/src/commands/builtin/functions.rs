@@ -48,13 +48,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("[flush-type(async=ASYNC|sync=SYNC)]")
         .complexity("O(N) for N functions")
         .since("7.0.0");
-    group
-        .immediate("function|help", Exactly(2), help::show)
-        .flags(Flags::LOADING | Flags::STALE)
-        .categories(Categories::SCRIPTING)
-        .summary("Lists the subcommands and what each is for.")
-        .complexity("O(1)")
-        .since("7.0.0");
+    group.help("function|help").categories(Categories::SCRIPTING).since("7.0.0");
     group
         .immediate("function|kill", Exactly(2), kill)
         .flags(Flags::NOSCRIPT | Flags::ALLOW_BUSY)
