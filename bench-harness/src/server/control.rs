@@ -1,18 +1,23 @@
 //! [`Control`]: a connection for single commands beside the load.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use ferrokit_engine::{Error, Result};
+use ferrokit_redis_client::{self as client, Decoder, blocking};
 
 use super::check::wrong_answer;
 use super::client::PATIENCE;
-use super::reader::{Fault, Reader};
+use super::protocol::LINE_BYTES_MAX;
+use super::reader::{Fault, Reader, malformed};
 use super::resp::Resp;
+
+const REPLY_BYTES_MAX: usize = 1 << 30;
 
 pub(super) struct Control {
     pub(super) stream: TcpStream,
+    decoder: Decoder,
 }
 
 impl Control {
@@ -22,10 +27,9 @@ impl Control {
 
     /// A connection that waits so long for each reply.
     pub(super) fn with_patience(address: SocketAddr, patience: Duration) -> Result<Self> {
-        let stream = TcpStream::connect_timeout(&address, PATIENCE).map_err(failed)?;
-        stream.set_nodelay(true).map_err(failed)?;
+        let stream = blocking::connect(address, PATIENCE).map_err(failed)?;
         stream.set_read_timeout(Some(patience)).map_err(failed)?;
-        Ok(Self { stream })
+        Ok(Self { stream, decoder: Decoder::new(LINE_BYTES_MAX) })
     }
 
     /// Sends a command whose words are separated by spaces. Returns its reply in the same form.
@@ -48,21 +52,13 @@ impl Control {
 
     /// The second half of [`call`](Self::call).
     pub(super) fn receive(&mut self) -> Result<Vec<u8>> {
-        let mut reply = Vec::new();
-        let mut buffer = [0; 4096];
-        loop {
-            match self.stream.read(&mut buffer) {
-                Ok(0) => return Err(failed(io::ErrorKind::UnexpectedEof.into())),
-                Ok(read) => reply.extend_from_slice(&buffer[..read]),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(failed(error)),
-            }
-            let mut flat = Vec::new();
-            match Reader::new(&reply).flatten(&mut flat) {
-                Ok(()) => return Ok(flat),
-                Err(Fault::Incomplete) => {}
-                Err(Fault::Failed(error)) => return Err(error),
-            }
+        let take = |decoder: &mut Decoder| decoder.reply(REPLY_BYTES_MAX);
+        let reply = blocking::receive(&mut self.stream, &mut self.decoder, take).map_err(failed)?;
+        let mut flat = Vec::new();
+        match Reader::new(&reply).flatten(&mut flat) {
+            Ok(()) => Ok(flat),
+            Err(Fault::Incomplete) => Err(failed(io::ErrorKind::UnexpectedEof.into())),
+            Err(Fault::Failed(error)) => Err(error),
         }
     }
 
@@ -98,5 +94,6 @@ pub(super) fn parse_number(text: &str) -> Result<u64> {
 }
 
 fn failed(error: io::Error) -> Error {
-    Error::io("bench.server.control", error)
+    let wrong = client::Fault::of(&error).and_then(malformed);
+    wrong.map_or_else(|| Error::io("bench.server.control", error), Error::from)
 }

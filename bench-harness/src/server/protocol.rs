@@ -1,6 +1,7 @@
 //! [`Protocol`]: writes requests and parses replies, for all kinds of servers.
 
 use ferrokit_engine::{Error, ErrorKind};
+pub(super) use ferrokit_redis_client::parse_count as number;
 
 /// The longest line of a reply. A longer one is invalid.
 pub(super) const LINE_BYTES_MAX: usize = 4096;
@@ -95,17 +96,6 @@ pub(super) fn line(bytes: &[u8]) -> Result<Option<(&[u8], usize)>, Malformed> {
         Some(line) => Ok(Some((line, end + 1))),
         None => Err(Malformed("a line that ends without a carriage return")),
     }
-}
-
-/// A decimal number of digits alone.
-pub(super) fn number(digits: &[u8]) -> Option<u64> {
-    if digits.is_empty() || digits.len() > 20 {
-        return None;
-    }
-    digits.iter().try_fold(0_u64, |number, digit| {
-        let digit = digit.checked_sub(b'0').filter(|digit| *digit < 10)?;
-        number.checked_mul(10)?.checked_add(u64::from(digit))
-    })
 }
 
 /// The `length` bytes of `bytes` from `start`, which a line's end follows; `None` if they have not

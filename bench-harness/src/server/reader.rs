@@ -1,9 +1,10 @@
 //! [`Reader`]: takes a reply in RESP2 apart, without copying it.
 
 use ferrokit_engine::Error;
+use ferrokit_redis_client::{self as client, Token};
 
 use super::check::refusal;
-use super::protocol::{Malformed, block, line, number};
+use super::protocol::{LINE_BYTES_MAX, Malformed};
 
 /// The longest string in a reply whose form is not known beforehand.
 const STRING_BYTES_MAX: usize = 16 << 20;
@@ -22,6 +23,18 @@ impl From<Malformed> for Fault {
     }
 }
 
+/// `None` if the reply is only incomplete.
+#[inline]
+pub(super) fn malformed(fault: client::Fault) -> Option<Malformed> {
+    Some(Malformed(match fault {
+        client::Fault::Incomplete => return None,
+        client::Fault::TooLarge => "a value of another length",
+        client::Fault::EndlessLine => "an endless line",
+        client::Fault::Foreign => "a line of an unknown type",
+        client::Fault::Malformed | client::Fault::TooDeep => "a malformed line or value",
+    }))
+}
+
 /// Reads the parts of a reply.
 pub(super) struct Reader<'a> {
     bytes: &'a [u8],
@@ -34,38 +47,33 @@ impl<'a> Reader<'a> {
         Self { bytes, used: 0 }
     }
 
-    /// The next line: its first byte, and the rest. An error of the server is a fault.
-    pub(super) fn line(&mut self) -> Result<(u8, &'a [u8]), Fault> {
-        let (line, length) = line(&self.bytes[self.used..])?.ok_or(Fault::Incomplete)?;
-        self.used += length;
-        match line.split_first().ok_or(Malformed("an empty line"))? {
-            (b'-', text) => Err(Fault::Failed(refusal(text))),
-            (kind, rest) => Ok((*kind, rest)),
-        }
+    /// The next token. A string of more than `bytes_max` and an error of the server are faults.
+    #[inline]
+    pub(super) fn token(&mut self, bytes_max: usize) -> Result<Token<'a>, Fault> {
+        let mut rest = &self.bytes[self.used..];
+        let token = Token::take(&mut rest, LINE_BYTES_MAX, bytes_max);
+        let token = token.map_err(|it| malformed(it).map_or(Fault::Incomplete, Fault::from))?;
+        self.used = self.bytes.len() - rest.len();
+        if token.kind == b'-' { Err(Fault::Failed(refusal(token.text))) } else { Ok(token) }
     }
 
-    /// The string whose line has announced `length`, which is at most `bytes_max`.
-    pub(super) fn string(&mut self, length: &[u8], bytes_max: usize) -> Result<&'a [u8], Fault> {
-        let length = number(length).filter(|length| *length <= bytes_max as u64);
-        let length = length.ok_or(Malformed("a string of another length"))? as usize;
-        let string = block(self.bytes, self.used, length)?.ok_or(Fault::Incomplete)?;
-        self.used += length + 2;
-        Ok(string)
+    /// Whether a null string comes next. Its token would not tell it from another null.
+    pub(super) fn is_at_miss(&self) -> bool {
+        self.bytes[self.used..].starts_with(b"$-1")
     }
 
     /// Reads one whole reply into `out`: its statuses, integers and strings, separated by spaces,
     /// however deeply they are nested. A nil reads `(nil)`.
     pub(super) fn flatten(&mut self, out: &mut Vec<u8>) -> Result<(), Fault> {
         out.clear();
-        let mut left = 1_u64;
+        let mut left = 1_usize;
         while left > 0 {
             left -= 1;
-            let scalar = match self.line()? {
-                (b'+' | b':', text) => text,
-                (b'$' | b'*', b"-1") => b"(nil)",
-                (b'$', length) => self.string(length, STRING_BYTES_MAX)?,
-                (b'*', length) => {
-                    let length = number(length).ok_or(Malformed("an array without a length"))?;
+            let token = self.token(STRING_BYTES_MAX)?;
+            let scalar = match (token.kind, token.elements) {
+                (b'+' | b':' | b'$', _) => token.text,
+                (b'_', _) => b"(nil)",
+                (b'*', Some(length)) => {
                     left = left.saturating_add(length);
                     continue;
                 }

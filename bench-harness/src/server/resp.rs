@@ -1,63 +1,48 @@
 //! [`Resp`]: the protocol of Redis, version 2.
 
-use std::io::Write;
+use ferrokit_redis_client::{Token, push_count, push_request, push_word};
 
-use super::protocol::{Decoded, Malformed, Protocol, Reply, block, line, number};
+use super::protocol::{Decoded, LINE_BYTES_MAX, Malformed, Protocol, Reply, number};
+use super::reader::malformed;
 
 /// The protocol of Redis, Valkey and ferrokit.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Resp;
 
 impl Resp {
-    pub(super) fn write_array(count: usize, out: &mut Vec<u8>) {
-        // Writing to a vector cannot fail.
-        let _ = write!(out, "*{count}\r\n");
-    }
-
-    pub(super) fn write_bulk(bytes: &[u8], out: &mut Vec<u8>) {
-        let _ = write!(out, "${}\r\n", bytes.len());
-        out.extend_from_slice(bytes);
-        out.extend_from_slice(b"\r\n");
-    }
-
-    pub(super) fn write_command(words: &[&[u8]], out: &mut Vec<u8>) {
-        Self::write_array(words.len(), out);
-        words.iter().for_each(|word| Self::write_bulk(word, out));
-    }
-
     /// Appends a command whose words are separated by spaces. Each `?` takes the next argument.
     pub(super) fn write_line(command: &str, arguments: &[&[u8]], out: &mut Vec<u8>) {
         let mut arguments = arguments.iter().copied();
-        Self::write_array(command.split(' ').count(), out);
+        push_count(out, command.split(' ').count());
         for word in command.split(' ') {
             let argument = if word == "?" { arguments.next() } else { None };
-            Self::write_bulk(argument.unwrap_or(word.as_bytes()), out);
+            push_word(out, argument.unwrap_or(word.as_bytes()));
         }
     }
 }
 
 impl Protocol for Resp {
     fn write_get(&self, key: &[u8], out: &mut Vec<u8>) {
-        Self::write_command(&[b"GET", key], out);
+        push_request(out, &[b"GET", key]);
     }
 
     fn write_set(&self, key: &[u8], value: &[u8], out: &mut Vec<u8>) {
-        Self::write_command(&[b"SET", key, value], out);
+        push_request(out, &[b"SET", key, value]);
     }
 
     fn write_increment(&self, key: &[u8], out: &mut Vec<u8>) {
-        Self::write_command(&[b"INCR", key], out);
+        push_request(out, &[b"INCR", key]);
     }
 
     fn write_set_many(&self, keys: usize, out: &mut Vec<u8>) -> bool {
-        Self::write_array(1 + 2 * keys, out);
-        Self::write_bulk(b"MSET", out);
+        push_count(out, 1 + 2 * keys);
+        push_word(out, b"MSET");
         true
     }
 
     fn write_pair(&self, key: &[u8], value: &[u8], out: &mut Vec<u8>) {
-        Self::write_bulk(key, out);
-        Self::write_bulk(value, out);
+        push_word(out, key);
+        push_word(out, value);
     }
 
     fn decode<'a>(
@@ -65,27 +50,21 @@ impl Protocol for Resp {
         bytes: &'a [u8],
         value_bytes_max: usize,
     ) -> Result<Option<Decoded<'a>>, Malformed> {
-        let Some((line, line_bytes)) = line(bytes)? else { return Ok(None) };
-        let (kind, rest) = line.split_first().ok_or(Malformed("an empty line"))?;
+        let mut rest = bytes;
+        let Token { kind, text, .. } = match Token::take(&mut rest, LINE_BYTES_MAX, value_bytes_max)
+        {
+            Ok(token) => token,
+            Err(fault) => return malformed(fault).map_or(Ok(None), Err),
+        };
         let reply = match kind {
-            b'+' if rest == b"OK" => Reply::Stored,
-            b'-' => Reply::Error(rest),
-            b':' => Reply::Integer(number(rest).ok_or(Malformed("a number that is none"))?),
-            b'$' if rest == b"-1" => Reply::Missing,
-            b'$' => {
-                let length = number(rest)
-                    .and_then(|length| usize::try_from(length).ok())
-                    .ok_or(Malformed("a length that is none"))?;
-                if length > value_bytes_max {
-                    return Err(Malformed("a value of another length"));
-                }
-                let Some(value) = block(bytes, line_bytes, length)? else { return Ok(None) };
-                let bytes = line_bytes + length + 2;
-                return Ok(Some(Decoded { reply: Reply::Value { key: None, value }, bytes }));
-            }
+            b'+' if text == b"OK" => Reply::Stored,
+            b'-' => Reply::Error(text),
+            b':' => Reply::Integer(number(text).ok_or(Malformed("a number that is none"))?),
+            b'_' if bytes.starts_with(b"$") => Reply::Missing,
+            b'$' => Reply::Value { key: None, value: text },
             _ => return Err(Malformed("a line of an unexpected kind")),
         };
-        Ok(Some(Decoded { reply, bytes: line_bytes }))
+        Ok(Some(Decoded { reply, bytes: bytes.len() - rest.len() }))
     }
 }
 

@@ -8,7 +8,7 @@
 //! | `listener` | the thread, and the connections of browsers |
 //! | `guard`, `attempts` | which requests are taken; how often a login may fail |
 //! | `routes`, `responses`, `assets` | the paths; what they answer; the files of the page |
-//! | `sessions`, `connection`, `replies` | the logins of users; their connections to the server; RESP3 |
+//! | `sessions`, `connection` | the logins of users; their connections to the server |
 //! | `scan`, `analysis` | a page of keys or elements; the job that finds the largest keys and prefixes |
 
 #![forbid(unsafe_code)]
@@ -19,7 +19,6 @@ mod attempts;
 mod connection;
 mod guard;
 mod listener;
-mod replies;
 mod responses;
 mod routes;
 mod scan;

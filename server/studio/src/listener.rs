@@ -11,10 +11,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ferrokit_engine::{Env, Error, ErrorKind, Result};
+use ferrokit_redis_client::Stream;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::{LocalSet, spawn_local};
@@ -182,10 +182,6 @@ async fn accept(listener: TcpListener, site: &Rc<Site>) -> Infallible {
         });
     }
 }
-
-trait Stream: AsyncRead + AsyncWrite + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 async fn serve(stream: TcpStream, peer: SocketAddr, site: Rc<Site>) -> io::Result<()> {
     stream.set_nodelay(true)?;

@@ -8,8 +8,7 @@ use std::time::Duration;
 use ferrokit_engine::Clock;
 use tokio::time::timeout;
 
-use crate::connection::Connection;
-use crate::replies::scalars_of;
+use crate::connection::{Connection, scalars_of};
 use crate::responses::Failure;
 
 const TIME_MAX: Duration = Duration::from_secs(5);

@@ -1,7 +1,6 @@
 //! `ferrokit-server demo-cluster`: a cluster on this machine, for as long as the tool runs.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::Ipv4Addr;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
@@ -9,6 +8,7 @@ use std::time::Duration;
 
 use ferrokit_engine::{Env, Error, Result};
 use ferrokit_module::Module;
+use ferrokit_redis_client::blocking::{Connection, connect};
 use ferrokit_server_core::configuration::settings::cluster::PEER_PORT_OFFSET;
 use ferrokit_server_core::server::program::show;
 use ferrokit_service::signals::Signals;
@@ -34,6 +34,8 @@ const NAME: &str = "demo-cluster";
 const SERVERS_MAX: u32 = 60;
 const POLL_TIME: Duration = Duration::from_millis(100);
 const POLLS_MAX: usize = 600;
+const PATIENCE: Duration = Duration::from_secs(10);
+const REPLY_BYTES_MAX: usize = 1 << 20;
 
 /// The processes and their directory, which end with it.
 struct Demo {
@@ -78,19 +80,16 @@ fn run(mut arguments: Arguments, _: Vec<Module>) -> Result<ExitCode> {
     })
 }
 
-/// The text of the reply to an inline command.
+/// The text of the reply to a command whose words have spaces between them.
 fn ask(port: u32, command: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port as u16))?;
-    stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-    stream.write_all(format!("{command}\r\n").as_bytes())?;
-    let mut reader = BufReader::new(stream);
-    let mut line = String::new();
-    reader.read_line(&mut line)?;
-    if line.starts_with('-') {
-        return Err(std::io::Error::other(line.trim().to_owned()));
+    let stream = connect((Ipv4Addr::LOCALHOST, port as u16), PATIENCE)?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    let mut connection = Connection::new(stream, REPLY_BYTES_MAX, REPLY_BYTES_MAX);
+    let reply = connection.ask(&Vec::from_iter(command.split(' ')))?;
+    match reply.error().map(String::from_utf8_lossy) {
+        Some(error) => Err(std::io::Error::other(format!("-{error}"))),
+        None => Ok(String::from_utf8_lossy(reply.bytes()).into_owned()),
     }
-    let len = line.strip_prefix('$').and_then(|len| len.trim().parse().ok());
-    std::io::read_to_string(reader.take(len.unwrap_or(0)))
 }
 
 impl Demo {

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use ferrokit_engine::{Error, Result};
+use ferrokit_redis_client::{push_count, push_word};
 
 use super::draws::Draw;
 use super::load::Step;
@@ -10,7 +11,6 @@ use super::reply::Pattern;
 use super::template::{Fields, Template};
 use crate::server::product::Product;
 use crate::server::reader::Fault;
-use crate::server::resp::Resp;
 use crate::server::script::Script;
 
 pub(super) struct Exchange<'a> {
@@ -42,10 +42,10 @@ impl<'a> Exchange<'a> {
         let mut offsets = vec![0];
         let mut text = Vec::new();
         for draw in draws {
-            Resp::write_array(words.len(), &mut bytes);
+            push_count(&mut bytes, words.len());
             for word in &words {
                 word.render(fields, *draw, &mut text);
-                Resp::write_bulk(&text, &mut bytes);
+                push_word(&mut bytes, &text);
             }
             offsets.push(bytes.len());
         }

@@ -10,6 +10,7 @@
 use std::ops::RangeInclusive;
 
 use ferrokit_engine::{Error, Result};
+use ferrokit_redis_client::Token;
 
 use super::draws::Draw;
 use super::load::Step;
@@ -89,9 +90,9 @@ impl Pattern {
         match self.elements {
             None => self.check_words(fields, draw, &mut reader)?,
             Some((start, end)) => {
-                let (kind, rest) = reader.line()?;
-                if kind != b'*' || number(rest) != Some((end - start).into()) {
-                    return Err(unexpected(kind, rest));
+                let Token { kind, text, .. } = reader.token(0)?;
+                if kind != b'*' || number(text) != Some((end - start).into()) {
+                    return Err(unexpected(kind, text));
                 }
                 for item in start..end {
                     self.check_words(fields, Draw::of(item), &mut reader)?;
@@ -108,31 +109,29 @@ impl Pattern {
         reader: &mut Reader<'_>,
     ) -> Result<(), Fault> {
         for word in &self.words {
-            let (kind, rest) = reader.line()?;
+            let is_miss = matches!(word, Word::StringOrMiss(_)) && reader.is_at_miss();
+            self.is_miss |= is_miss;
+            let bytes_max = match word {
+                Word::Line(_, text) | Word::String(text) | Word::StringOrMiss(text) if !is_miss => {
+                    text.render(fields, draw, &mut self.expected);
+                    self.expected.len()
+                }
+                Word::AnyValue => fields.value_bytes(),
+                _ => ID_BYTES_MAX,
+            };
+            let Token { kind, text, .. } = reader.token(bytes_max)?;
             let is_right = match (word, kind) {
-                (Word::Line(expected_kind, text), _) => {
-                    text.render(fields, draw, &mut self.expected);
-                    kind == *expected_kind && rest == self.expected
-                }
-                (Word::Range(range), b':') => number(rest).is_some_and(|it| range.contains(&it)),
-                (Word::StringOrMiss(_), b'$') if rest == b"-1" => {
-                    self.is_miss = true;
-                    true
-                }
-                (_, b'$') if rest == b"-1" => false,
-                (Word::String(text) | Word::StringOrMiss(text), b'$') => {
-                    text.render(fields, draw, &mut self.expected);
-                    reader.string(rest, self.expected.len())? == self.expected
-                }
-                (Word::AnyValue, b'$') => {
-                    fields.is_value(reader.string(rest, fields.value_bytes())?)
-                }
-                (Word::AnyNumber, b'$') => number(reader.string(rest, ID_BYTES_MAX)?).is_some(),
-                (Word::AnyId, b'$') => is_id(reader.string(rest, ID_BYTES_MAX)?),
+                (_, b'_') => is_miss,
+                (Word::Line(expected, _), _) => kind == *expected && text == self.expected,
+                (Word::Range(range), b':') => number(text).is_some_and(|it| range.contains(&it)),
+                (Word::String(_) | Word::StringOrMiss(_), b'$') => text == self.expected,
+                (Word::AnyValue, b'$') => fields.is_value(text),
+                (Word::AnyNumber, b'$') => number(text).is_some(),
+                (Word::AnyId, b'$') => is_id(text),
                 _ => false,
             };
             if !is_right {
-                return Err(unexpected(kind, rest));
+                return Err(unexpected(kind, text));
             }
         }
         Ok(())
@@ -147,7 +146,8 @@ fn is_id(text: &[u8]) -> bool {
 #[cold]
 fn unexpected(kind: u8, rest: &[u8]) -> Fault {
     let what = match kind {
-        b'$' if rest != b"-1" => "another string".to_owned(),
+        b'_' => "$-1".to_owned(),
+        b'$' => "another string".to_owned(),
         _ => format!("{}{}", char::from(kind), rest.escape_ascii()),
     };
     Fault::Failed(wrong_answer(what))

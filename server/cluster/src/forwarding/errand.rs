@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use ferrokit_module::Gather;
 use ferrokit_protocol::{Reply, parse_integer};
-use ferrokit_server_core::network::outbound::push_request;
+use ferrokit_redis_client::{Requests, Token};
 use ferrokit_server_core::scripts::Script;
 use ferrokit_slots::{NodeId, Slot};
 
@@ -24,8 +24,7 @@ pub struct Errand {
 /// The commands for one server. The reply of the last one counts.
 pub struct Part {
     pub target: Target,
-    pub requests: Vec<u8>,
-    pub count: usize,
+    pub requests: Requests,
     /// The scripts that they name by their digests.
     pub scripts: Vec<Arc<Script>>,
     /// The place of each of its keys among those of the whole request.
@@ -59,30 +58,26 @@ pub enum Merge {
 
 impl Part {
     pub fn new(target: Target) -> Self {
-        Self { target, requests: Vec::new(), count: 0, scripts: Vec::new(), places: Vec::new() }
+        Self { target, requests: Requests::default(), scripts: Vec::new(), places: Vec::new() }
     }
 
     /// The same requests for another target.
     pub(super) fn sent_to(&self, target: Target) -> Self {
-        Self { requests: self.requests.clone(), count: self.count, ..Self::new(target) }
+        Self { requests: self.requests.clone(), ..Self::new(target) }
     }
 
-    pub fn with<'w>(mut self, words: impl IntoIterator<Item = &'w [u8]>) -> Self {
-        push_request(&mut self.requests, &words.into_iter().collect::<Vec<_>>());
-        self.count += 1;
-        self
+    pub fn with<'w>(self, words: impl IntoIterator<Item = &'w [u8]>) -> Self {
+        Self { requests: self.requests.with(words), ..self }
     }
 }
 
-/// Takes a line from the front, and returns the number behind its first byte.
+/// Takes an integer or the header of an array from the front, and returns its number.
 pub fn take_header(bytes: &mut &[u8]) -> Option<i64> {
-    let line = bytes.split_off(..=bytes.iter().position(|byte| *byte == b'\n')?)?;
-    parse_integer(line.get(1..)?.trim_ascii_end())
+    parse_integer(Token::take_any(bytes)?.text)
 }
 
 pub fn take_string<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
-    let len = usize::try_from(take_header(bytes)?).ok()?;
-    bytes.split_off(..len.checked_add(2)?)?.get(..len)
+    Token::take_any(bytes).filter(|token| token.kind == b'$').map(|token| token.text)
 }
 
 impl Errand {

@@ -1,16 +1,16 @@
 //! [`Peer`]: one client's link to another server of the cluster.
 
 use std::collections::HashSet;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::time::Duration;
 
 use ferrokit_protocol::Protocol;
 use ferrokit_redis::{Refusal, Result};
+use ferrokit_redis_client::{Connection, Requests, within};
 use ferrokit_server_core::access::users::DEFAULT_USER;
 use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::network::hops::Hops;
-use ferrokit_server_core::network::link::{Endpoint, GREETING_BYTES_MAX, Link};
-use ferrokit_server_core::network::outbound::push_request;
+use ferrokit_server_core::network::link::{Endpoint, GREETING_BYTES_MAX, connect};
 use ferrokit_slots::wire::Profile;
 
 use super::NOT_RUN;
@@ -31,7 +31,7 @@ pub(super) struct Login {
 }
 
 pub(super) struct Peer {
-    link: Link,
+    link: Connection,
     login: Login,
     /// The digests of the scripts that were loaded there.
     scripts: HashSet<[u8; 40]>,
@@ -49,29 +49,27 @@ fn endpoint<'s>(settings: &Settings, server: &'s Profile) -> Endpoint<'s> {
     Endpoint { host: &server.host, port, uses_tls, tls_name: None }
 }
 
-/// The requests that log in, and their number.
-fn greeting(settings: &Settings, login: &Login) -> Result<(Vec<u8>, usize)> {
+/// The requests that log in.
+fn greeting(settings: &Settings, login: &Login) -> Result<Requests> {
     let secrets = settings.cluster_secret.get();
     let password = settings.requirepass.get();
-    let mut requests: Vec<Vec<&[u8]>> = Vec::new();
+    let mut requests = Requests::default();
     match secrets.0.first() {
-        Some(secret) => {
-            requests.push(vec![b"CLUSTER", b"FORWARDED", &login.user, secret.as_bytes()])
-        }
+        Some(secret) => requests.add(&[b"CLUSTER", b"FORWARDED", &login.user, secret.as_bytes()]),
         None if *login.user != *DEFAULT_USER => return Err(NEEDS_SECRET),
         None => {
-            requests.extend((!password.is_empty()).then(|| vec![b"AUTH".as_slice(), &password]));
-            requests.push(vec![b"CLUSTER", b"FORWARDED"]);
+            if !password.is_empty() {
+                requests.add(&[b"AUTH", &password]);
+            }
+            requests.add(&[b"CLUSTER", b"FORWARDED"]);
         }
     }
     if login.hops != Hops::default() {
-        requests.push(login.hops.hello(login.protocol).into());
+        requests.add(&login.hops.hello(login.protocol));
     } else if login.protocol == Protocol::Resp3 {
-        requests.push(vec![b"HELLO", b"3"]);
+        requests.add(&[b"HELLO", b"3"]);
     }
-    let mut bytes = Vec::new();
-    requests.iter().for_each(|words| push_request(&mut bytes, words));
-    Ok((bytes, requests.len()))
+    Ok(requests)
 }
 
 impl Peer {
@@ -81,16 +79,13 @@ impl Peer {
         server: &Profile,
         login: Login,
     ) -> Result<Result<Self>> {
-        let (greeting, count) = greeting(settings, &login)?;
+        let greeting = greeting(settings, &login)?;
         let open = async {
-            let mut link = Link::connect(settings, endpoint(settings, server)).await?;
-            let replies = link.ask(&greeting, count, GREETING_BYTES_MAX).await?;
+            let mut link = connect(settings, endpoint(settings, server)).await?;
+            let replies = link.ask(&greeting, GREETING_BYTES_MAX).await?;
             io::Result::Ok((link, replies.into_iter().find(|reply| reply.starts_with(b"-"))))
         };
-        match tokio::time::timeout(CONNECT_TIME, open)
-            .await
-            .unwrap_or(Err(ErrorKind::TimedOut.into()))
-        {
+        match within(CONNECT_TIME, open).await {
             Ok((link, None)) => {
                 Ok(Ok(Self { link, login, scripts: HashSet::new(), owes_unwatch: false }))
             }
@@ -121,14 +116,15 @@ impl Peer {
         parts: &[&Part],
         bytes_max: usize,
     ) -> io::Result<Vec<Option<Vec<u8>>>> {
-        let mut requests = Vec::new();
-        let preparations = self.prepare(parts, &mut requests);
-        parts.iter().for_each(|part| requests.extend_from_slice(&part.requests));
-        let count = preparations + parts.iter().map(|part| part.count).sum::<usize>();
-        let mut replies =
-            self.link.ask(&requests, count, bytes_max).await?.into_iter().skip(preparations);
+        let mut requests = self.preparations(parts);
+        let preparations = requests.count;
+        for part in parts {
+            requests.bytes.extend_from_slice(&part.requests.bytes);
+            requests.count += part.requests.count;
+        }
+        let mut replies = self.link.ask(&requests, bytes_max).await?.into_iter().skip(preparations);
         let outcome = |part: &&Part| {
-            let mut own: Vec<Vec<u8>> = replies.by_ref().take(part.count).collect();
+            let mut own: Vec<Vec<u8>> = replies.by_ref().take(part.requests.count).collect();
             let errors =
                 || own.iter().filter_map(|it| it.strip_prefix(b"-")).map(<[u8]>::trim_ascii_end);
             let has = |text: &str| errors().any(|error| error == text.as_bytes());
@@ -148,22 +144,20 @@ impl Peer {
         Ok(parts.iter().map(outcome).collect())
     }
 
-    /// Adds the requests that must come before the parts. Returns their number.
-    fn prepare(&mut self, parts: &[&Part], requests: &mut Vec<u8>) -> usize {
-        let mut count = 0;
+    /// The requests that must come before the parts.
+    fn preparations(&mut self, parts: &[&Part]) -> Requests {
+        let mut requests = Requests::default();
         if std::mem::take(&mut self.owes_unwatch) {
-            push_request(requests, &[b"UNWATCH"]);
-            count += 1;
+            requests.add(&[b"UNWATCH"]);
         }
         if self.scripts.len() > SCRIPTS_MAX {
             self.scripts.clear();
         }
         for script in parts.iter().flat_map(|part| &part.scripts) {
             if self.scripts.insert(script.digest) {
-                push_request(requests, &[b"SCRIPT", b"LOAD", &script.source.text]);
-                count += 1;
+                requests.add(&[b"SCRIPT", b"LOAD", &script.source.text]);
             }
         }
-        count
+        requests
     }
 }

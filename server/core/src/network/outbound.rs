@@ -1,10 +1,11 @@
 //! [`Link`]: a connection to another server, whose replies are single lines. MIGRATE uses it.
 
-use std::io::{Error, ErrorKind, Result};
+use std::io::{ErrorKind, Result};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use ferrokit_redis_client::{Connection, Decoder, Login, Value, within};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
@@ -12,20 +13,19 @@ use tokio::time::Instant;
 const IDLE_LINKS_MAX: usize = 64;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
 const LOOK_FOR_IDLE_EVERY: Duration = Duration::from_secs(1);
-const LINE_BYTES_MAX: u64 = 4096;
+const LINE_BYTES_MAX: usize = 4096;
 
 /// Where a link leads. A link stays logged in, so only the same login may use it again.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Destination {
     pub host: String,
     pub port: u16,
-    /// The arguments of AUTH.
-    pub login: Vec<Vec<u8>>,
+    pub login: Option<Login>,
 }
 
 /// Each method fails with `TimedOut` if the other side does nothing for the link's patience.
 pub(crate) struct Link {
-    stream: BufReader<TcpStream>,
+    connection: Connection<TcpStream>,
     patience: Duration,
 }
 
@@ -38,12 +38,16 @@ impl Link {
         let address = (destination.host.as_str(), destination.port);
         let stream = within(patience, TcpStream::connect(address)).await?;
         stream.set_nodelay(true)?;
-        Ok(Self { stream: BufReader::new(stream), patience })
+        Ok(Self::new(stream, patience))
+    }
+
+    fn new(stream: TcpStream, patience: Duration) -> Self {
+        Self { connection: Connection { stream, decoder: Decoder::new(LINE_BYTES_MAX) }, patience }
     }
 
     pub(crate) async fn send(&mut self, mut bytes: &[u8]) -> Result<()> {
         while !bytes.is_empty() {
-            match within(self.patience, self.stream.write(bytes)).await? {
+            match within(self.patience, self.connection.stream.write(bytes)).await? {
                 0 => return Err(ErrorKind::WriteZero.into()),
                 written => bytes = &bytes[written..],
             }
@@ -51,18 +55,14 @@ impl Link {
         Ok(())
     }
 
-    /// Returns the next line, without its end.
-    pub(crate) async fn receive_line(&mut self) -> Result<Vec<u8>> {
-        let mut line = Vec::new();
-        let mut limited = (&mut self.stream).take(LINE_BYTES_MAX);
-        within(self.patience, limited.read_until(b'\n', &mut line)).await?;
-        let text = line.strip_suffix(b"\r\n").ok_or(ErrorKind::UnexpectedEof)?;
-        Ok(text.to_vec())
+    /// Reads an OK, or an error reply, whose message it returns.
+    pub(crate) async fn receive_refusal(&mut self) -> Result<Option<Vec<u8>>> {
+        match within(self.patience, self.connection.receive(|it| it.value(LINE_BYTES_MAX))).await? {
+            Value::Status(text) if text == b"OK" => Ok(None),
+            Value::Error(text) => Ok(Some(text)),
+            _ => Err(ErrorKind::InvalidData.into()),
+        }
     }
-}
-
-async fn within<T>(patience: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::time::timeout(patience, work).await.map_err(|_| Error::from(ErrorKind::TimedOut))?
 }
 
 /// The links that wait for their next use, by any worker. Without them, moving a million keys one by
@@ -87,15 +87,15 @@ impl IdleLinks {
         let mut idle = self.idle();
         let index = idle.links.iter().rposition(|(other, ..)| other == destination)?;
         let (_, stream, _) = idle.links.remove(index);
-        Some(Link { stream: BufReader::new(TcpStream::from_std(stream).ok()?), patience })
+        Some(Link::new(TcpStream::from_std(stream).ok()?, patience))
     }
 
     /// Keeps a link on which no reply is outstanding.
     pub(crate) fn keep(&self, destination: Destination, link: Link) {
-        if !link.stream.buffer().is_empty() {
+        if !link.connection.decoder.unread().is_empty() {
             return;
         }
-        let Ok(stream) = link.stream.into_inner().into_std() else { return };
+        let Ok(stream) = link.connection.stream.into_std() else { return };
         let mut idle = self.idle();
         if idle.links.len() == IDLE_LINKS_MAX {
             idle.links.remove(0);
@@ -120,15 +120,5 @@ impl IdleLinks {
 
     fn idle(&self) -> MutexGuard<'_, Idle> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Appends a request with these words.
-pub fn push_request(out: &mut Vec<u8>, words: &[&[u8]]) {
-    out.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-    for word in words {
-        out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        out.extend_from_slice(word);
-        out.extend_from_slice(b"\r\n");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ferrokit_server_core::network::outbound::push_request;
+use ferrokit_redis_client::Requests;
 
 use super::Upstream;
 
@@ -28,16 +28,4 @@ pub(crate) enum Kind {
 }
 
 /// Commands, of which the reply of the last one counts.
-#[derive(Default)]
-pub(crate) struct Part {
-    pub(super) requests: Vec<u8>,
-    pub count: usize,
-}
-
-impl Part {
-    pub(crate) fn with<'w>(mut self, words: impl IntoIterator<Item = &'w [u8]>) -> Self {
-        push_request(&mut self.requests, &Vec::from_iter(words));
-        self.count += 1;
-        self
-    }
-}
+pub(crate) type Part = Requests;

@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ferrokit_protocol::Protocol;
+use ferrokit_redis_client::{Connection, Login, Requests};
 use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::configuration::settings::federation::UpstreamUrl;
 use ferrokit_server_core::network::hops::Hops;
-use ferrokit_server_core::network::link::{Endpoint, GREETING_BYTES_MAX, Link};
-use ferrokit_server_core::network::outbound::push_request;
+use ferrokit_server_core::network::link::{Endpoint, GREETING_BYTES_MAX, connect};
 use ferrokit_server_core::system::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
@@ -34,7 +34,7 @@ pub(super) struct Mode {
 
 /// A link that is logged in, and on which no reply is outstanding.
 pub(super) struct Lease {
-    pub(super) link: Link,
+    pub(super) link: Connection,
     pub(super) mode: Mode,
     pub(super) has_watches: bool,
     worker: usize,
@@ -43,7 +43,7 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    fn new(link: Link, sender: &Sender<'_>, mode: Mode) -> Self {
+    fn new(link: Connection, sender: &Sender<'_>, mode: Mode) -> Self {
         let idle_links_max = sender.pool_size();
         let worker = sender.worker;
         Self { link, mode, has_watches: false, worker, idle_links_max, used_at: Instant::now() }
@@ -55,9 +55,8 @@ impl Lease {
         sender: &Sender<'_>,
         command: &str,
     ) -> Result<(), Fault> {
-        let mut request = Vec::new();
-        push_request(&mut request, &[command.as_bytes()]);
-        let replies = within(sender, self.link.ask(&request, 1, GREETING_BYTES_MAX)).await;
+        let request = Requests::of(&[command.as_bytes()]);
+        let replies = within(sender, self.link.ask(&request, GREETING_BYTES_MAX)).await;
         Fault::unless_accepted(command, &replies.map_err(Fault::Unreachable)?.concat())
     }
 }
@@ -143,25 +142,21 @@ impl Upstream {
     }
 
     /// The inner error is the upstream's own refusal.
-    async fn open(&self, settings: &Settings, mode: Mode) -> io::Result<Result<Link, Fault>> {
+    async fn open(&self, settings: &Settings, mode: Mode) -> io::Result<Result<Connection, Fault>> {
         let UpstreamUrl { host, port, uses_tls, tls_name, user, password, .. } = &self.url;
         let database = mode.database.to_string();
-        let mut greeting: Vec<Vec<&[u8]>> = Vec::new();
-        match password {
-            Some(password) if user.is_empty() => greeting.push(vec![b"AUTH", password]),
-            Some(password) => greeting.push(vec![b"AUTH", user, password]),
-            None => {}
-        }
+        let login = password.as_ref().map(|password| Login::new(user, password));
+        let mut greeting = Vec::from_iter(login.as_ref().map(Login::words));
         greeting.push(mode.hops.hello(mode.protocol).into());
         if mode.database != 0 {
             greeting.push(vec![b"SELECT", database.as_bytes()]);
         }
-        let mut requests = Vec::new();
-        greeting.iter().for_each(|words| push_request(&mut requests, words));
+        let mut requests = Requests::default();
+        greeting.iter().for_each(|words| requests.add(words));
         let tls_name = tls_name.as_ref();
         let endpoint = Endpoint { host, port: *port, uses_tls: *uses_tls, tls_name };
-        let mut link = Link::connect(settings, endpoint).await?;
-        let replies = link.ask(&requests, greeting.len(), GREETING_BYTES_MAX).await?;
+        let mut link = connect(settings, endpoint).await?;
+        let replies = link.ask(&requests, GREETING_BYTES_MAX).await?;
         let accepted = greeting.iter().zip(replies).try_for_each(|(words, reply)| {
             // Redis 5 has no HELLO, and speaks RESP2.
             let is_needless = words[0] == b"HELLO"

@@ -251,7 +251,7 @@ impl Trip<'_> {
         let parts = &self.errand.parts[answered..];
         let mut requests = Vec::new();
         if answered == 0 {
-            parts.iter().for_each(|part| requests.extend_from_slice(&part.requests));
+            parts.iter().for_each(|part| requests.extend_from_slice(&part.bytes));
         }
         let count = parts.iter().map(|part| part.count).sum();
         let portion_bytes =

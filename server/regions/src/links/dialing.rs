@@ -2,18 +2,19 @@
 
 use std::io::{Error, ErrorKind, Result};
 
+use ferrokit_redis_client::{Connection, Decoder, Fault, Login, Requests};
 use ferrokit_regions::Stream;
 use ferrokit_server_core::clients::address::Address;
 use ferrokit_server_core::configuration::settings::regions::parse_address;
-use ferrokit_server_core::network::outbound::push_request;
 use ferrokit_server_core::network::tls;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::RegionServices;
 
+const LINE_BYTES_MAX: usize = 4096;
 /// A longer answer is cut off.
-const LINE_BYTES_MAX: usize = 300;
+const SHOWN_MAX: usize = 300;
+const FOREIGN: &str = "it is no ferrokit server";
 const NO_ANSWER: &str = "it has closed the connection; check its port, and region-tls";
 
 pub(super) async fn dial(services: &RegionServices, address: &str) -> Result<Box<dyn Stream>> {
@@ -22,47 +23,36 @@ pub(super) async fn dial(services: &RegionServices, address: &str) -> Result<Box
     let socket = TcpStream::connect((target.host.as_str(), target.port)).await?;
     socket.set_nodelay(true)?;
     services.regions.note_own_end(&Address::Tcp(socket.local_addr()?));
-    let mut stream: Box<dyn Stream> = match settings.region_tls.get() {
+    let stream: Box<dyn Stream> = match settings.region_tls.get() {
         true => Box::new(tls::connect_over(socket, settings, &target.host).await?),
         false => Box::new(socket),
     };
-    let user = settings.region_user.get();
-    let password = settings.region_password.get();
-    if !user.is_empty() {
-        ask(&mut stream, &[b"AUTH", &user, &password]).await?;
-    } else if !password.is_empty() {
-        ask(&mut stream, &[b"AUTH", &password]).await?;
+    let mut connection = Connection { stream, decoder: Decoder::new(LINE_BYTES_MAX) };
+    let login = Login::new(&settings.region_user.get(), &settings.region_password.get());
+    if login != Login::default() {
+        ask(&mut connection, &login.words()).await?;
     }
-    ask(&mut stream, &[b"REGION", b"LINK"]).await?;
-    Ok(stream)
+    ask(&mut connection, &[b"REGION", b"LINK"]).await?;
+    // The decoder has no bytes of the region, because the side that dials speaks first.
+    Ok(connection.stream)
 }
 
-async fn ask(stream: &mut Box<dyn Stream>, words: &[&[u8]]) -> Result<()> {
-    let mut request = Vec::new();
-    push_request(&mut request, words);
-    stream.write_all(&request).await?;
-    stream.flush().await?;
-    let line = read_line(stream).await.map_err(|error| match error.kind() {
+async fn ask(connection: &mut Connection<Box<dyn Stream>>, words: &[&[u8]]) -> Result<()> {
+    connection.send(&Requests::of(words).bytes).await?;
+    let line = connection.receive(Decoder::line).await.map_err(|error| match error.kind() {
         ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => Error::other(NO_ANSWER),
+        _ if Fault::of(&error).is_some() => Error::other(FOREIGN),
         _ => error,
     })?;
     if line == "+OK" {
         return Ok(());
     }
-    let answer = line.strip_prefix('-').ok_or(Error::other("it is no ferrokit server"))?;
+    let line = format!("{line:.SHOWN_MAX$}").replace(char::is_control, " ");
+    let answer = line.strip_prefix('-').ok_or(Error::other(FOREIGN))?;
     Err(Error::other(match answer.split(' ').next() {
         Some("NOAUTH" | "WRONGPASS") => format!("{answer} Check region-user and region-password"),
         // This answer quotes the arguments, which may be the password.
         _ if answer.starts_with("ERR unknown command") => "it does not support regions".to_owned(),
         _ => format!("it answers: {answer}"),
     }))
-}
-
-/// Reads byte by byte, because what follows the line belongs to the region.
-async fn read_line(stream: &mut Box<dyn Stream>) -> Result<String> {
-    let mut line = Vec::new();
-    while !line.ends_with(b"\n") && line.len() < LINE_BYTES_MAX {
-        line.push(stream.read_u8().await?);
-    }
-    Ok(String::from_utf8_lossy(line.trim_ascii_end()).replace(char::is_control, " "))
 }

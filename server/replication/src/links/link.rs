@@ -4,13 +4,14 @@
 //! connection is killed, or the primary has been silent for `repl-timeout`.
 
 use std::io::{self, BufRead, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::TcpStream;
 use std::os::fd::AsRawFd;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::task::Waker;
 use std::time::Duration;
 
+use ferrokit_redis_client::{Decoder, Fault, Requests, blocking};
 use ferrokit_server_core::clients::address::Address;
 use ferrokit_server_core::clients::client::{Client, ClientFlags, Ending, Endpoints};
 use ferrokit_server_core::configuration::settings::primary::Primary;
@@ -61,8 +62,7 @@ pub(super) struct Link<'l> {
     stream: Stream,
     /// Rings when the link may not be wanted any more.
     bell: Arc<Bell>,
-    buffer: Vec<u8>,
-    unread: std::ops::Range<usize>,
+    decoder: Decoder,
     heard_at: Duration,
     pub(super) sent_at: Duration,
 }
@@ -74,7 +74,6 @@ impl<'l> Link<'l> {
         primary: &'l Primary,
     ) -> io::Result<Self> {
         let socket = connect_aside(services, order, primary)?;
-        socket.set_nodelay(true)?;
         socket.set_nonblocking(true)?;
         let ends = Endpoints {
             peer: Address::Tcp(socket.peer_addr()?),
@@ -95,7 +94,7 @@ impl<'l> Link<'l> {
         client.set_waker(&waker);
         services.replication.role.set_waker(waker);
         let now = services.monotonic();
-        let buffer = Vec::new();
+        let decoder = Decoder::new(LINE_BYTES_MAX).with_read_bytes(READ_BYTES);
         Ok(Self {
             services,
             order,
@@ -103,8 +102,7 @@ impl<'l> Link<'l> {
             client,
             stream,
             bell,
-            buffer,
-            unread: 0..0,
+            decoder,
             heard_at: now,
             sent_at: now,
         })
@@ -116,21 +114,20 @@ impl<'l> Link<'l> {
     }
 
     pub(super) fn unread(&self) -> &[u8] {
-        &self.buffer[self.unread.clone()]
+        self.decoder.unread()
     }
 
     pub(crate) fn skip(&mut self, bytes: usize) {
-        self.unread.start += bytes;
+        self.decoder.skip(bytes);
     }
 
     /// Reads what has arrived, or waits for at most `patience`. Returns whether it has read anything.
     pub(crate) fn receive(&mut self, patience: Duration) -> io::Result<bool> {
         self.check_wanted()?;
-        self.make_room();
-        let mut read = self.stream.io().read(&mut self.buffer[self.unread.end..]);
+        let mut read = self.decoder.read_from(self.stream.io());
         if is_blocked(&read) && !patience.is_zero() {
             self.poll(PollFlags::IN, patience)?;
-            read = self.stream.io().read(&mut self.buffer[self.unread.end..]);
+            read = self.decoder.read_from(self.stream.io());
         }
         if is_blocked(&read) {
             return self.check_silence(self.heard_at).map(|()| false);
@@ -139,26 +136,8 @@ impl<'l> Link<'l> {
         if bytes == 0 {
             return Err(io::Error::other("the primary has closed the connection"));
         }
-        self.unread.end += bytes;
         self.note_input(bytes as u64);
         Ok(true)
-    }
-
-    fn make_room(&mut self) {
-        if self.unread.is_empty() {
-            self.unread = 0..0;
-            // A long command has grown it.
-            self.buffer.truncate(2 * READ_BYTES);
-            self.buffer.shrink_to(2 * READ_BYTES);
-        }
-        if self.buffer.len() - self.unread.end >= READ_BYTES / 2 {
-            return;
-        }
-        if self.unread.start > 0 {
-            self.buffer.copy_within(self.unread.clone(), 0);
-            self.unread = 0..self.unread.len();
-        }
-        self.buffer.resize(self.buffer.len().max(self.unread.end + READ_BYTES), 0);
     }
 
     fn note_input(&mut self, bytes: u64) {
@@ -198,28 +177,17 @@ impl<'l> Link<'l> {
     }
 
     pub(super) fn send_command(&mut self, arguments: &[&[u8]]) -> io::Result<()> {
-        let mut request = ferrokit_protocol::Reply::default();
-        request.prepare(ferrokit_protocol::Protocol::Resp2, usize::MAX);
-        request.array(arguments.len());
-        arguments.iter().for_each(|argument| request.bulk(argument));
-        self.send(request.unsent())
+        self.send(&Requests::of(arguments).bytes)
     }
 
     /// The next line that is not empty. Redis sends empty ones while it prepares its data.
     pub(crate) fn read_line(&mut self) -> io::Result<String> {
         loop {
-            match self.unread().iter().position(|byte| *byte == b'\n') {
-                Some(end) => {
-                    let line = String::from_utf8_lossy(&self.unread()[..end]).trim_end().to_owned();
-                    self.skip(end + 1);
-                    if !line.is_empty() {
-                        return Ok(line);
-                    }
-                }
-                None if self.unread.len() > LINE_BYTES_MAX => {
-                    return Err(io::Error::other("the primary has sent an endless line"));
-                }
-                None => _ = self.receive(TICK)?,
+            match self.decoder.line() {
+                Ok(line) if line.is_empty() => {}
+                Ok(line) => return Ok(line),
+                Err(Fault::Incomplete) => _ = self.receive(TICK)?,
+                Err(_) => return Err(io::Error::other("the primary has sent an endless line")),
             }
         }
     }
@@ -273,7 +241,7 @@ impl Read for Link<'_> {
 
 impl BufRead for Link<'_> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        while self.unread.is_empty() {
+        while self.unread().is_empty() {
             self.receive(TICK)?;
         }
         Ok(self.unread())
@@ -301,13 +269,7 @@ fn connect_aside(
 ) -> io::Result<TcpStream> {
     let (sender, receiver) = mpsc::channel();
     let Primary { host, port } = primary.clone();
-    let connect = move || {
-        let mut outcome = Err(io::Error::other("the name has no address"));
-        for address in (host.as_str(), port).to_socket_addrs()? {
-            outcome = outcome.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIME_MAX));
-        }
-        outcome
-    };
+    let connect = move || blocking::connect((host, port), CONNECT_TIME_MAX);
     // The receiver is gone if the order has changed.
     let body = Box::new(move || drop(sender.send(connect())));
     services.host.env.spawner.spawn("ferrokit-connect", body)?;

@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use ferrokit_engine::Clock;
 use ferrokit_protocol::{Protocol, Reply, parse_integer};
+use ferrokit_redis_client::{Requests, tokens};
 use hyper::StatusCode;
 use tokio::task::{AbortHandle, spawn_local};
 
 use self::findings::Findings;
-use crate::connection::{Connection, Requests};
-use crate::replies::{Token, scalars_of, take_token};
+use crate::connection::{Connection, scalars_of};
 use crate::responses::Failure;
 
 const KEYS_AT_ONCE: &[u8] = b"500";
@@ -145,30 +145,28 @@ impl Walk {
         keys: &[&[u8]],
         progress: &RefCell<Progress>,
     ) -> Result<(), Failure> {
-        let mut requests = Requests::new();
+        let mut requests = Requests::default();
         for key in keys {
             requests.add(&[b"TYPE", key]);
             requests.add(&[b"MEMORY", b"USAGE", key]);
         }
-        let replies = self.connection.ask_all(&requests).await?;
-        let replies = &mut replies.as_slice();
+        let replies = self.connection.exchange(&requests.bytes, requests.count).await?;
+        let mut replies = tokens(&replies);
         let progress = &mut *progress.borrow_mut();
         for key in keys {
-            match [take_token(replies), take_token(replies)] {
-                [Some(Token::Scalar(kind)), Some(Token::Scalar(bytes))] => {
-                    // A key that is gone has no size.
-                    if let Some(bytes) = parse_integer(bytes) {
-                        progress.findings.add(key, kind, bytes.unsigned_abs());
-                    }
+            let kind = replies.next().ok_or_else(unexpected)?;
+            let size = replies.next().ok_or_else(unexpected)?;
+            if let Some(error) = kind.error().or(size.error()) {
+                if !error.starts_with(b"NOPERM No permissions to access a key") {
+                    let text = String::from_utf8_lossy(error);
+                    return Err(Failure::new(StatusCode::BAD_GATEWAY, text));
                 }
-                [Some(Token::Error(error)), _] | [_, Some(Token::Error(error))] => {
-                    if !error.starts_with(b"NOPERM No permissions to access a key") {
-                        let text = String::from_utf8_lossy(error);
-                        return Err(Failure::new(StatusCode::BAD_GATEWAY, text));
-                    }
-                    progress.skipped += 1;
-                }
-                _ => return Err(unexpected()),
+                progress.skipped += 1;
+            } else if kind.elements.or(size.elements).is_some() {
+                return Err(unexpected());
+            } else if let Some(bytes) = parse_integer(size.text) {
+                // A key that is gone has no size.
+                progress.findings.add(key, kind.text, bytes.unsigned_abs());
             }
         }
         Ok(())

@@ -1,23 +1,23 @@
 //! [`Connection`]: sends commands and reads replies. After an error it must be dropped.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, Read, Write};
 use std::time::Duration;
 
+use ferrokit_redis_client::blocking;
 use rustls::{ClientConnection, StreamOwned};
 
-use super::decode::read_reply;
 use super::socket::Socket;
 use super::{Address, Interrupt, Target, Value};
 use crate::error::{Error, Result};
 
 /// Enough for the replies of a login. A tool raises it for its own commands.
 const LOGIN_REPLY_BYTES_MAX: usize = 1 << 20;
+const LINE_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) struct Connection {
-    stream: BufReader<Box<dyn Stream>>,
+    client: blocking::Connection<Box<dyn Stream>>,
     address: Address,
     interrupt: Interrupt,
-    reply_bytes_max: usize,
 }
 
 impl Connection {
@@ -26,14 +26,12 @@ impl Connection {
         let stream = connect(target, interrupt)
             .map_err(|error| failure("cannot connect to", &target.address, interrupt, &error))?;
         let mut connection = Self {
-            stream: BufReader::new(stream),
+            client: blocking::Connection::new(stream, LINE_BYTES_MAX, LOGIN_REPLY_BYTES_MAX),
             address: target.address.clone(),
             interrupt: interrupt.clone(),
-            reply_bytes_max: LOGIN_REPLY_BYTES_MAX,
         };
         if let Some(login) = &target.login {
-            let words = [Some(&b"AUTH"[..]), login.user.as_deref(), Some(&login.password)];
-            connection.demand("the login", &words.into_iter().flatten().collect::<Vec<_>>())?;
+            connection.demand("the login", &login.words())?;
         }
         if target.is_resp3 {
             connection.demand("RESP3", &["HELLO", "3"])?;
@@ -46,8 +44,8 @@ impl Connection {
 
     /// Sets how long the server may be silent, and how much memory a reply may take.
     pub(crate) fn limit(&mut self, timeout: Option<Duration>, reply_bytes_max: usize) {
-        self.stream.get_mut().socket().timeout = timeout;
-        self.reply_bytes_max = reply_bytes_max;
+        self.client.stream.socket().timeout = timeout;
+        self.client.reply_bytes_max = reply_bytes_max;
     }
 
     pub(crate) fn ask(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value> {
@@ -56,25 +54,22 @@ impl Connection {
     }
 
     pub(crate) fn send(&mut self, words: &[impl AsRef<[u8]>]) -> Result<()> {
-        let mut request = format!("*{}\r\n", words.len()).into_bytes();
-        for word in words.iter().map(AsRef::as_ref) {
-            request.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-            request.extend_from_slice(word);
-            request.extend_from_slice(b"\r\n");
-        }
-        let stream = self.stream.get_mut();
-        stream.write_all(&request).and_then(|()| stream.flush()).map_err(|error| self.lost(&error))
+        self.client.queue(words);
+        self.client.flush().map_err(|error| self.lost(&error))
     }
 
     pub(crate) fn receive(&mut self) -> Result<Value> {
-        read_reply(&mut self.stream, self.reply_bytes_max).map_err(|error| self.lost(&error))
+        self.client.receive().map_err(|error| self.lost(&error))
     }
 
     /// Whether the server has sent something. It does not wait, and fails if the server has gone.
     pub(crate) fn has_input(&mut self) -> Result<bool> {
-        let timeout = self.stream.get_mut().socket().timeout.replace(Duration::ZERO);
-        let outcome = self.stream.fill_buf().map(<[u8]>::len);
-        self.stream.get_mut().socket().timeout = timeout;
+        if !self.client.decoder.unread().is_empty() {
+            return Ok(true);
+        }
+        let timeout = self.client.stream.socket().timeout.replace(Duration::ZERO);
+        let outcome = self.client.decoder.read_from(&mut self.client.stream);
+        self.client.stream.socket().timeout = timeout;
         match outcome {
             Ok(0) => Err(self.lost(&io::ErrorKind::UnexpectedEof.into())),
             Ok(_) => Ok(true),

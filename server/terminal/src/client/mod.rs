@@ -1,21 +1,26 @@
-//! A blocking client of RESP2 and RESP3, and the options of redis-cli that configure it.
+//! The connection to a server, and the options of redis-cli that configure it.
 
 mod connection;
-mod decode;
 mod options;
 mod password;
 mod redirect;
 mod socket;
 mod target;
 mod tls;
-mod url;
-mod value;
 
 pub(crate) use connection::Connection;
-#[cfg(test)]
-pub(crate) use decode::decoded;
+pub(crate) use ferrokit_redis_client::{Login, Value};
 pub(crate) use options::{HELP, Options};
 pub(crate) use redirect::Redirect;
 pub(crate) use socket::Interrupt;
-pub(crate) use target::{Address, Login, Target};
-pub(crate) use value::Value;
+pub(crate) use target::{Address, Target};
+
+/// The value of a reply in which each space stands for the end of a line, and each `·` for a space.
+#[cfg(test)]
+pub(crate) fn decoded(reply: &str) -> Value {
+    let wire = format!("{reply} ").replace(' ', "\r\n").replace('·', " ");
+    let wire = std::io::Cursor::new(wire.into_bytes());
+    ferrokit_redis_client::blocking::Connection::new(wire, usize::MAX, usize::MAX)
+        .receive()
+        .unwrap()
+}

@@ -4,8 +4,9 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ferrokit_redis_client::Url;
+
 use super::tls::TlsOptions;
-use super::url::Url;
 use super::{Address, Login, Target, password};
 use crate::arguments::Arguments;
 use crate::error::{Error, Result};
@@ -60,7 +61,7 @@ impl Options {
             "-h" => self.host = Some(arguments.parsed("a host")?),
             "-p" => self.port = Some(arguments.parsed("a port up to 65535")?),
             "-s" => self.socket = Some(arguments.value()?.into()),
-            "-u" => self.take_url(&arguments.parsed::<String>("a URL")?)?,
+            "-u" => self.take_url(&arguments.parsed::<String>("a URL")?).map_err(Error::usage)?,
             "-n" => self.database = Some(arguments.parsed("the number of a database")?),
             "-t" => self.timeout = Some(arguments.seconds()?),
             "--user" => self.user = Some(arguments.value()?.into_vec()),
@@ -99,14 +100,28 @@ impl Options {
         Ok(Target { address, tls, login, database: self.database, is_resp3: false, timeout })
     }
 
-    fn take_url(&mut self, text: &str) -> Result<()> {
-        let url = Url::parse(text).map_err(Error::usage)?;
-        self.has_tls |= url.has_tls;
-        self.user = url.user.or(self.user.take());
-        self.password = url.password.or(self.password.take());
-        self.host = url.host.or(self.host.take());
-        self.port = url.port.or(self.port);
-        self.database = url.database.or(self.database);
+    /// Any part may be missing. The error quotes nothing, because the text may hold a password.
+    fn take_url(&mut self, text: &str) -> std::result::Result<(), &'static str> {
+        let url = Url::split(text);
+        self.has_tls |= url.uses_tls().ok_or("a URL begins with redis:// or rediss://")?;
+        if url.place.contains('#') || url.tail.contains(['?', '#']) {
+            return Err("a URL ends with its database, and has no parameters");
+        }
+        let (host, port) = url.host_and_port().ok_or("write an IPv6 address as [ADDRESS]")?;
+        let login = url.login().ok_or("in the user and the password of a URL, write %25 for %")?;
+        self.user = login.user.or(self.user.take());
+        if !login.password.is_empty() {
+            self.password = Some(login.password);
+        }
+        if !host.is_empty() {
+            self.host = Some(host.to_owned());
+        }
+        if !port.is_empty() {
+            self.port = Some(port.parse().or(Err("the port of a URL is a number up to 65535"))?);
+        }
+        if let Some(database) = url.tail.strip_prefix('/').filter(|it| !it.is_empty()) {
+            self.database = Some(database.parse().or(Err("the database of a URL is a number"))?);
+        }
         Ok(())
     }
 
@@ -172,6 +187,37 @@ mod tests {
             ("--tls --cert file", "--cert and --key need each other"),
         ] {
             assert_eq!(target(line).err().unwrap().to_string(), message);
+        }
+    }
+
+    fn of_url(text: &str) -> std::result::Result<Options, &'static str> {
+        let mut options = Options::default();
+        options.take_url(text).map(|()| options)
+    }
+
+    #[test]
+    fn all_parts_of_a_url_are_read() {
+        let url = of_url("rediss://ann:p@ss%3A%25@[::1]:7000/3").unwrap();
+        assert_eq!((url.has_tls, url.port, url.database), (true, Some(7000), Some(3)));
+        assert_eq!(url.host.unwrap(), "::1");
+        assert_eq!(url.user.unwrap(), b"ann");
+        assert_eq!(url.password.unwrap(), b"p@ss:%");
+    }
+
+    #[test]
+    fn a_lone_word_before_the_host_is_the_password() {
+        for text in ["redis://secret@one", "redis://:secret@one/"] {
+            let url = of_url(text).unwrap();
+            assert_eq!((url.user, url.port, url.database), (None, None, None));
+            assert_eq!(url.password.unwrap(), b"secret");
+        }
+    }
+
+    #[test]
+    fn malformed_urls_are_refused() {
+        assert!(of_url("http://one").is_err());
+        for rest in ["one:65536", "one/x", "one?db=1", "[::1", "[::1]7", "::1", "1%@a", "%+1@a"] {
+            assert!(of_url(&format!("redis://{rest}")).is_err(), "{rest}");
         }
     }
 }

@@ -1,13 +1,13 @@
 //! [`Socket`]: a blocking socket whose waits end after a timeout, or when the user interrupts them.
 
 use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ferrokit_redis_client::blocking::connect;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
@@ -50,7 +50,7 @@ impl Socket {
         interrupt: Interrupt,
     ) -> io::Result<Self> {
         let fd: OwnedFd = match address {
-            Address::Tcp { host, port } => connect_tcp(host, *port, timeout)?.into(),
+            Address::Tcp { host, port } => connect((host.as_str(), *port), timeout)?.into(),
             Address::Unix(path) => UnixStream::connect(path)?.into(),
         };
         rustix::io::ioctl_fionbio(&fd, true)?;
@@ -99,15 +99,4 @@ impl Write for Socket {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
-}
-
-fn connect_tcp(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStream> {
-    let mut failure = io::Error::other("the host has no address");
-    for address in (host, port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, timeout) {
-            Ok(stream) => return stream.set_nodelay(true).map(|()| stream),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
 }

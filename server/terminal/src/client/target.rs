@@ -4,6 +4,9 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ferrokit_protocol::join_address;
+
+use super::Login;
 use super::tls::Tls;
 use crate::escape;
 
@@ -24,19 +27,11 @@ pub(crate) enum Address {
     Unix(PathBuf),
 }
 
-/// It has no `Debug`, so that no message can hold the password.
-#[derive(Clone)]
-pub(crate) struct Login {
-    pub(crate) user: Option<Vec<u8>>,
-    pub(crate) password: Vec<u8>,
-}
-
 /// Escaped, because a redirect lets the server choose the host.
 impl fmt::Display for Address {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let plain = match self {
-            Self::Tcp { host, port } if host.contains(':') => format!("[{host}]:{port}"),
-            Self::Tcp { host, port } => format!("{host}:{port}"),
+            Self::Tcp { host, port } => join_address(host, (*port).into()),
             Self::Unix(path) => path.display().to_string(),
         };
         out.write_str(&escape::text(plain.as_bytes()))

@@ -1,14 +1,13 @@
-//! [`Connection`]: requests to one server, whose replies are no arrays.
+//! [`Connection`]: requests to one server.
 
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_engine::Result;
+use ferrokit_engine::{Error, Result};
+use ferrokit_redis_client::{Decoder, Fault, Login, Requests, Stream, Value, within};
 use ferrokit_server_core::configuration::settings::Settings;
-use ferrokit_server_core::network::outbound::push_request;
 use ferrokit_server_core::network::tls;
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 use super::super::address::Address;
@@ -16,18 +15,14 @@ use super::{failed, refused};
 
 const CONNECT_PATIENCE: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(60);
-const LINE_BYTES_MAX: u64 = 256 << 10;
+const LINE_BYTES_MAX: usize = 256 << 10;
 const READ_BYTES: usize = 256 << 10;
-
-trait Stream: AsyncRead + AsyncWrite + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
 
 /// How the servers of a cluster are reached.
 pub(super) struct Access {
     /// The server that the operator has named.
     pub(super) seed: String,
-    login: Vec<Vec<u8>>,
+    login: Option<Login>,
     /// The parameters with the certificates, if TLS is used.
     tls: Option<Arc<Settings>>,
 }
@@ -47,12 +42,11 @@ impl Access {
 
     pub(crate) async fn connect(&self, place: &str) -> Result<Connection> {
         let stream = within(CONNECT_PATIENCE, self.open(place)).await.map_err(failed(place))?;
-        let stream = BufReader::with_capacity(READ_BYTES, stream);
-        let mut connection = Connection { place: place.to_owned(), patience: PATIENCE, stream };
-        if !self.login.is_empty() {
-            let mut words = vec![b"AUTH".as_slice()];
-            words.extend(self.login.iter().map(Vec::as_slice));
-            connection.ask(&words).await?;
+        let decoder = Decoder::new(LINE_BYTES_MAX).with_read_bytes(READ_BYTES);
+        let client = ferrokit_redis_client::Connection { stream, decoder };
+        let mut connection = Connection { place: place.to_owned(), patience: PATIENCE, client };
+        if let Some(login) = &self.login {
+            connection.ask(&login.words()).await?;
         }
         Ok(connection)
     }
@@ -77,15 +71,11 @@ pub(super) fn host_of(place: &str) -> &str {
     place.rsplit_once(':').map_or(place, |(host, _)| host).trim_matches(['[', ']'])
 }
 
-async fn within<T>(time: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    tokio::time::timeout(time, work).await.map_err(|_| io::ErrorKind::TimedOut)?
-}
-
 pub(super) struct Connection {
     pub(super) place: String,
     /// How long the server may be silent.
     pub(super) patience: Duration,
-    stream: BufReader<Box<dyn Stream>>,
+    client: ferrokit_redis_client::Connection,
 }
 
 impl Connection {
@@ -104,18 +94,8 @@ impl Connection {
     /// For a request whose reply is an array of strings.
     pub(super) async fn ask_strings(&mut self, words: &[&[u8]]) -> Result<Vec<Vec<u8>>> {
         self.send(words).await?;
-        let header = self.receive_line().await?;
-        let count = header.strip_prefix('*').and_then(|digits| digits.parse::<u64>().ok());
-        let count =
-            count.ok_or_else(|| refused(format!("{} is no ferrokit server", self.place)))?;
-        let mut strings = Vec::new();
-        for _ in 0..count {
-            let header = self.receive_line().await?;
-            let mut string = Vec::new();
-            self.copy_bulk(&header, &mut string, "the reply").await?;
-            strings.push(string);
-        }
-        Ok(strings)
+        let Value::Array(items) = self.receive_value().await? else { return Err(self.foreign()) };
+        Ok(items.iter().map(|item| item.bytes().to_vec()).collect())
     }
 
     /// A field of INFO.
@@ -126,68 +106,70 @@ impl Connection {
     }
 
     pub(crate) async fn send(&mut self, words: &[&[u8]]) -> Result<()> {
-        let mut request = Vec::new();
-        push_request(&mut request, words);
-        let write = async {
-            self.stream.write_all(&request).await?;
-            self.stream.flush().await
-        };
-        within(self.patience, write).await.map_err(failed(&self.place))
+        let request = Requests::of(words);
+        within(self.patience, self.client.send(&request.bytes)).await.map_err(failed(&self.place))
     }
 
     pub(super) async fn receive(&mut self) -> Result<Option<String>> {
-        let line = self.receive_line().await?;
-        if let Some(text) = line.strip_prefix(['+', ':']) {
-            return Ok(Some(text.to_owned()));
+        match self.receive_value().await? {
+            Value::Null => Ok(None),
+            Value::Integer(number) => Ok(Some(number.to_string())),
+            Value::Status(text) => Ok(Some(printable(&text))),
+            Value::Bulk(text) => Ok(Some(String::from_utf8_lossy(&text).into_owned())),
+            _ => Err(self.foreign()),
         }
-        if line == "$-1" {
-            return Ok(None);
-        }
-        let mut bytes = Vec::new();
-        self.copy_bulk(&line, &mut bytes, "the reply").await?;
-        Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
     }
 
     /// Writes the file that follows SYNC to `output`, which has this name. Returns its length.
     pub(super) async fn receive_file(&mut self, output: &mut dyn Write, name: &str) -> Result<u64> {
-        let line = self.receive_line().await?;
-        self.copy_bulk(&line, output, name).await
-    }
-
-    /// Skips empty lines: the end of the last string, and the signs of life before a file.
-    async fn receive_line(&mut self) -> Result<String> {
-        let mut line = String::new();
-        while line.trim_end().is_empty() {
-            line.clear();
-            let mut limited = (&mut self.stream).take(LINE_BYTES_MAX);
-            within(self.patience, limited.read_line(&mut line))
-                .await
-                .map_err(failed(&self.place))?;
-            if !line.ends_with('\n') {
-                return Err(failed(&self.place)(io::ErrorKind::UnexpectedEof.into()));
-            }
-        }
-        let line = line.trim_end().replace(char::is_control, " ");
-        match line.strip_prefix('-') {
-            Some(error) => Err(refused(format!("{} answers: {error}", self.place))),
-            None => Ok(line),
-        }
-    }
-
-    async fn copy_bulk(&mut self, header: &str, output: &mut dyn Write, name: &str) -> Result<u64> {
-        let len = header.strip_prefix('$').and_then(|digits| digits.parse().ok());
-        let len = len.ok_or_else(|| refused(format!("{} is no ferrokit server", self.place)))?;
-        let mut rest = (&mut self.stream).take(len);
-        while rest.limit() > 0 {
-            let bytes =
-                within(self.patience, rest.fill_buf()).await.map_err(failed(&self.place))?;
-            if bytes.is_empty() {
-                return Err(failed(&self.place)(io::ErrorKind::UnexpectedEof.into()));
-            }
-            output.write_all(bytes).map_err(failed(name))?;
-            let count = bytes.len();
-            rest.consume(count);
+        let header = self.decode(Decoder::line).await?;
+        let len = match header.split_at_checked(1) {
+            Some(("$", digits)) => digits.parse().map_err(|_| self.foreign())?,
+            Some(("-", error)) => return Err(self.refusal(error.as_bytes())),
+            _ => return Err(self.foreign()),
+        };
+        let mut left: u64 = len;
+        while left > 0 {
+            let bytes = self.peek().await?;
+            let count = left.min(bytes.len() as u64) as usize;
+            output.write_all(&bytes[..count]).map_err(failed(name))?;
+            self.client.decoder.skip(count);
+            left -= count as u64;
         }
         Ok(len)
     }
+
+    async fn receive_value(&mut self) -> Result<Value> {
+        match self.decode(|it| it.value(usize::MAX)).await? {
+            Value::Error(error) => Err(self.refusal(&error)),
+            reply => Ok(reply),
+        }
+    }
+
+    async fn decode<T>(&mut self, take: fn(&mut Decoder) -> Result<T, Fault>) -> Result<T> {
+        // A server that makes a file sends empty lines as signs of life.
+        while let [b'\r' | b'\n', ..] = self.peek().await? {
+            self.client.decoder.skip(1);
+        }
+        match within(self.patience, self.client.receive(take)).await {
+            Err(error) if Fault::of(&error).is_some() => Err(self.foreign()),
+            outcome => outcome.map_err(failed(&self.place)),
+        }
+    }
+
+    async fn peek(&mut self) -> Result<&[u8]> {
+        within(self.patience, self.client.peek()).await.map_err(failed(&self.place))
+    }
+
+    fn refusal(&self, error: &[u8]) -> Error {
+        refused(format!("{} answers: {}", self.place, printable(error)))
+    }
+
+    fn foreign(&self) -> Error {
+        refused(format!("{} is no ferrokit server", self.place))
+    }
+}
+
+fn printable(line: &[u8]) -> String {
+    String::from_utf8_lossy(line).trim_end().replace(char::is_control, " ")
 }

@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn no_vector_is_close_to_one_with_nan() {
-        let [sound, lost] = [b"1.0", b"nan"].map(|text| [Value::Bytes(text.to_vec())]);
+        let [sound, lost] = [b"1.0", b"nan"].map(|text| [Value::Bulk(text.to_vec())]);
         assert!(are_close(&sound, &sound));
         assert!(!are_close(&sound, &lost) && !are_close(&lost, &sound));
     }

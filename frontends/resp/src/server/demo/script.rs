@@ -4,14 +4,11 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use ferrokit_engine::Env;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use ferrokit_redis_client::{Connection, Decoder, Requests, Token, tokens};
 use tokio::net::TcpStream;
 
-/// Its echo ends the replies.
-const END: &str = "end-of-script";
-
 pub(super) struct Script {
-    stream: BufReader<TcpStream>,
+    connection: Connection<TcpStream>,
     /// Inline commands, as a person would type them.
     lines: String,
     env: Env,
@@ -20,8 +17,9 @@ pub(super) struct Script {
 
 impl Script {
     pub(super) async fn connect(port: u16, env: &Env) -> io::Result<Self> {
-        let stream = BufReader::new(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?);
-        Ok(Self { stream, lines: "CLIENT SETNAME demo\n".into(), env: env.clone(), draws: 0 })
+        let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+        let connection = Connection { stream, decoder: Decoder::new(usize::MAX) };
+        Ok(Self { connection, lines: "CLIENT SETNAME demo\n".into(), env: env.clone(), draws: 0 })
     }
 
     pub(super) fn add(&mut self, line: impl AsRef<str>) {
@@ -46,21 +44,10 @@ impl Script {
 
     /// Runs the commands so far. The inner error is the first that the server has answered.
     pub(super) async fn send(&mut self) -> io::Result<Result<(), String>> {
-        self.add(format!("ECHO {END}"));
         let lines = std::mem::take(&mut self.lines);
-        self.stream.write_all(lines.as_bytes()).await?;
-        let mut outcome = Ok(());
-        let mut line = Vec::new();
-        while line.trim_ascii_end() != END.as_bytes() {
-            line.clear();
-            if self.stream.read_until(b'\n', &mut line).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-            // No value of the samples begins with a minus.
-            if let (Ok(()), Some(error)) = (&outcome, line.strip_prefix(b"-")) {
-                outcome = Err(String::from_utf8_lossy(error.trim_ascii_end()).into_owned());
-            }
-        }
-        Ok(outcome)
+        let requests = Requests { count: lines.lines().count(), bytes: lines.into_bytes() };
+        let replies = self.connection.ask(&requests, usize::MAX).await?.concat();
+        let error = tokens(&replies).find_map(Token::error);
+        Ok(error.map_or(Ok(()), |error| Err(String::from_utf8_lossy(error).into_owned())))
     }
 }

@@ -11,11 +11,12 @@ use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_protocol::Command;
 use ferrokit_redis::dump::{self, Dialect, DumpError};
 use ferrokit_redis::{Db, Refusal, Result};
+use ferrokit_redis_client::{Login, Requests, push_request};
 
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::entry::Treatment;
-use crate::network::outbound::{Destination, IdleLinks, Link, push_request};
+use crate::network::outbound::{Destination, IdleLinks, Link};
 
 pub(super) fn declare(commands: &mut Commands) {
     commands
@@ -134,7 +135,10 @@ async fn migrate(cx: &mut Context<'_>) -> Outcome {
             host: String::from_utf8_lossy(args.at(1)).into_owned(),
             // No server listens on port 0.
             port: args.integer(2).ok().and_then(|port| port.try_into().ok()).unwrap_or(0),
-            login: options.login.map(|index| args.at(index).to_vec()).collect(),
+            login: (!options.login.is_empty()).then(|| Login {
+                user: (options.login.len() == 2).then(|| args.at(options.login.start).to_vec()),
+                password: args.at(options.login.end - 1).to_vec(),
+            }),
         },
         patience: millis.map_or(DEFAULT_PATIENCE, Duration::from_millis),
         replaces: options.replaces,
@@ -209,10 +213,8 @@ impl<'a> Transfer<'_, 'a> {
             };
             link.send(&requests).await.map_err(|_| WRITING)?;
             for (key, has_other_form) in sent {
-                let reply = link.receive_line().await.map_err(|_| READING)?;
-                match reply.strip_prefix(b"-") {
-                    None if reply == b"+OK" => self.accepted.push(key),
-                    None => return Err(READING),
+                match link.receive_refusal().await.map_err(|_| READING)?.as_deref() {
+                    None => self.accepted.push(key),
                     Some(text) if has_other_form && is_about_payload(text) => unread.push(key),
                     Some(text) => _ = self.first_refusal.get_or_insert_with(|| refusal_of(text)),
                 }
@@ -256,21 +258,15 @@ impl<'a> Transfer<'_, 'a> {
 
     /// The inner error is one that the other server has answered.
     async fn greet(&self, link: &mut Link) -> std::io::Result<Result<()>> {
-        let login = &self.destination.login;
-        let mut requests = Vec::new();
-        if !login.is_empty() {
-            let mut words = vec![b"AUTH".as_slice()];
-            words.extend(login.iter().map(Vec::as_slice));
-            push_request(&mut requests, &words);
+        let mut requests = Requests::default();
+        if let Some(login) = &self.destination.login {
+            requests.add(&login.words());
         }
-        push_request(&mut requests, &[b"SELECT", self.args.at(DATABASE)]);
-        link.send(&requests).await?;
-        for _ in 0..1 + usize::from(!login.is_empty()) {
-            let reply = link.receive_line().await?;
-            match reply.strip_prefix(b"-") {
-                Some(text) => return Ok(Err(refusal_of(text))),
-                None if reply == b"+OK" => {}
-                None => return Err(ErrorKind::InvalidData.into()),
+        requests.add(&[b"SELECT", self.args.at(DATABASE)]);
+        link.send(&requests.bytes).await?;
+        for _ in 0..requests.count {
+            if let Some(text) = link.receive_refusal().await? {
+                return Ok(Err(refusal_of(&text)));
             }
         }
         Ok(Ok(()))
