@@ -1,9 +1,10 @@
 //! The values of the parameters of federation. No problem quotes its text, which may have a password.
 
+use ferrokit_redis_client::Url;
 use rustls::pki_types::ServerName;
 
 use super::list::ListValue;
-use super::prefixes::{Assigned, is_name, one_word, unescape};
+use super::prefixes::{Assigned, is_name, one_word};
 use super::primary::parse_host;
 use super::value::Problem;
 
@@ -47,26 +48,26 @@ pub struct UpstreamUrl {
 impl UpstreamUrl {
     fn parse(word: &str) -> Result<Self, Problem> {
         let (name, url) = word.split_once('=').filter(|(name, _)| is_name(name)).ok_or(SYNTAX)?;
-        let (scheme, rest) = url.split_once("://").ok_or(SYNTAX)?;
-        if !matches!(scheme, "redis" | "rediss") {
+        let url = Url::split(url);
+        if !matches!(url.scheme, Some("redis" | "rediss")) || url.tail.starts_with('/') {
             return Err(SYNTAX.into());
         }
-        let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
-        let (address, options) = rest.split_once('?').unwrap_or((rest, ""));
-        let (host, port) = address.rsplit_once(':').ok_or(SYNTAX)?;
+        let (host, port) = url.place.rsplit_once(':').ok_or(SYNTAX)?;
         let mut upstream = Self {
             name: name.to_owned(),
             host: parse_host(host.trim_matches(['[', ']']).as_bytes()).ok_or(SYNTAX)?,
             port: port.parse().ok().filter(|port| *port != 0).ok_or(SYNTAX)?,
-            uses_tls: scheme == "rediss",
+            uses_tls: url.uses_tls() == Some(true),
             ..Self::default()
         };
-        if !login.is_empty() {
-            let (user, password) = login.split_once(':').ok_or(SYNTAX)?;
-            upstream.user = unescape(user)?;
-            upstream.password = Some(unescape(password)?);
+        if url.credentials.contains(':') {
+            let login = url.login().ok_or("a % needs two hexadecimal digits")?;
+            upstream.user = login.user.unwrap_or_default();
+            upstream.password = Some(login.password);
+        } else if !url.credentials.is_empty() {
+            return Err(SYNTAX.into());
         }
-        upstream.set_options(options)?;
+        upstream.set_options(url.tail.strip_prefix('?').unwrap_or_default())?;
         Ok(upstream)
     }
 
