@@ -12,7 +12,7 @@ from harness.process import run
 from harness.project import ROOT
 
 TOOLS = ROOT / "target/check-packaging"
-# CI installs them at the lowest priority.
+# cargo-deb is built from source, which takes long on a busy machine.
 INSTALL_SECONDS = 7200
 
 
