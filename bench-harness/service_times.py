@@ -261,7 +261,7 @@ def measure(cluster: Cluster) -> dict[str, Times]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("program", help="a release build of ferrokit-node")
+    parser.add_argument("program", help="ferrokit-node, built with --profile dist")
     parser.add_argument(
         "--seconds", type=float, default=0.3, help="of one round of a load"
     )

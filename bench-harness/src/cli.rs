@@ -83,6 +83,18 @@ enum Command {
     Production(crate::server::production::ProductionArgs),
     /// Measure the server's cluster mode, beside Valkey's.
     Cluster(crate::server::cluster::ClusterArgs),
+    /// Measure SET with a Redis as the replica, beside a Redis primary.
+    RedisReplica(crate::server::redis_replica::RedisReplicaArgs),
+    /// Measure the jobs of BullMQ and Celery, beside Redis and Valkey.
+    Jobs(crate::server::jobs::JobArgs),
+    /// Measure graphs, beside FalkorDB.
+    Graphs(crate::server::graphs::GraphArgs),
+    /// Measure FT.HYBRID, and the wait for an index after a crash.
+    Search(crate::server::search::SearchArgs),
+    /// Measure what tenants cost: quotas, idle tenants, and a busy neighbour.
+    Tenants(crate::server::tenants::TenantArgs),
+    /// Measure what regions cost, and how fast they are. The exit code is 1 if a bar is missed.
+    Regions(crate::server::regions::RegionArgs),
     /// Measure dash beside hash maps and durable stores.
     Hashing(crate::hashing::HashingArgs),
     /// One run of one engine. `hashing` calls it.
@@ -250,6 +262,12 @@ pub fn main_with_transactions(adapters: &[Adapter], peers: &[TransactionAdapter]
         Command::Modules(arguments) => arguments.run(),
         Command::Production(arguments) => arguments.run(),
         Command::Cluster(arguments) => arguments.run(),
+        Command::RedisReplica(arguments) => arguments.run(),
+        Command::Jobs(arguments) => arguments.run(),
+        Command::Graphs(arguments) => arguments.run(),
+        Command::Search(arguments) => arguments.run(),
+        Command::Tenants(arguments) => arguments.run(),
+        Command::Regions(arguments) => arguments.run(),
         Command::Hashing(arguments) => arguments.run(adapters),
         Command::HashingRun { run } => {
             parse_plans(&run).and_then(|run: crate::hashing::Run| run.execute(adapters))

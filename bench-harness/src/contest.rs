@@ -15,7 +15,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use crate::cli::default_directory;
-use crate::ratio::turns;
+use crate::ratio::{geometric_mean, median, turns};
 use crate::record::{Machine, Record, write_record};
 use crate::report::figures;
 pub(crate) use crate::report::input::Better;
@@ -26,6 +26,7 @@ use crate::server::output::{json_file, write_line};
 
 /// The longest wait for a subject.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(600);
+const SEED: u64 = 42;
 
 #[derive(Debug, Args)]
 pub(crate) struct ContestArgs {
@@ -35,9 +36,9 @@ pub(crate) struct ContestArgs {
     /// Multiplies the sizes of data and loads. 0.1 makes a short run.
     #[arg(long, default_value_t = 1.0, value_parser = parse_scale)]
     scale: f64,
-    /// The seed of data and requests.
-    #[arg(long, default_value_t = 42)]
-    seed: u64,
+    /// The seed of data and requests [default: 42].
+    #[arg(long)]
+    pub(crate) seed: Option<u64>,
     /// The parent of the run's directory, which is removed afterwards.
     #[arg(long, default_value_t = default_directory())]
     directory: String,
@@ -49,6 +50,21 @@ pub(crate) struct ContestArgs {
 fn parse_scale(text: &str) -> Result<f64, &'static str> {
     let scale = text.parse().ok().filter(|scale| (0.0001..=100.0).contains(scale));
     scale.ok_or("a scale is a number from 0.0001 to 100")
+}
+
+/// Refuses an option that is given, but has no effect without `needed`.
+pub(crate) fn only_with(option: &str, is_given: bool, needed: &str, is_there: bool) -> Result<()> {
+    if is_given && !is_there {
+        return Err(Error::invalid("bench", format!("{option} has no effect without {needed}")));
+    }
+    Ok(())
+}
+
+/// What a figure or a ratio should reach.
+#[derive(Clone, Copy)]
+pub(crate) enum Bar {
+    AtLeast(f64),
+    AtMost(f64),
 }
 
 pub(crate) struct Contest {
@@ -63,6 +79,9 @@ pub(crate) struct Contest {
     /// The subject that is no peer.
     measured: &'static str,
     figures: RefCell<Vec<(usize, FigureRecord)>>,
+    /// The lines below the table of this part.
+    verdicts: RefCell<String>,
+    has_missed_a_bar: Cell<bool>,
 }
 
 impl Contest {
@@ -78,18 +97,21 @@ impl Contest {
         let mut json = json_file(args.json.as_deref())?;
         write_record(&mut json, &Record::Machine(Machine::here(&env, &args.directory, false)))?;
         let benchmark = format!("{benchmark}, scale {}", args.scale);
-        println!("{benchmark}, seed {}, rounds {}", args.seed, args.rounds);
+        let seed = args.seed.unwrap_or(SEED);
+        println!("{benchmark}, seed {seed}, rounds {}", args.rounds);
         Ok(Self {
             stop: Stop::on_signals(&env)?,
             env,
             rounds: args.rounds.into(),
-            seed: args.seed,
+            seed,
             scratch,
             json: RefCell::new(json),
             scale: args.scale,
             benchmark,
             measured,
             figures: RefCell::default(),
+            verdicts: RefCell::default(),
+            has_missed_a_bar: Cell::new(false),
         })
     }
 
@@ -152,7 +174,50 @@ impl Contest {
         run()?;
         println!("\nA ratio above 1 is better for {}.\n", self.measured);
         print!("{}", figures::markdown(&self.figures.take()));
+        let verdicts = self.verdicts.take();
+        if !verdicts.is_empty() {
+            print!("\n{verdicts}");
+        }
         Ok(())
+    }
+
+    /// The values of a figure of this part, round by round.
+    fn values(&self, figure: &str, subject: &str) -> Vec<f64> {
+        let figures = self.figures.borrow();
+        let found = figures.iter().filter(|(_, it)| it.figure == figure && it.subject == subject);
+        found.map(|(_, it)| it.value).collect()
+    }
+
+    /// Notes the geometric mean of some rates of this part, for each round.
+    pub(crate) fn note_mean(&self, name: &str, figures: &[String], subject: &str) -> Result<()> {
+        let rows: Vec<_> = figures.iter().map(|figure| self.values(figure, subject)).collect();
+        (0..self.rounds).try_for_each(|round| {
+            let mean = geometric_mean(rows.iter().map(|row| row[round]));
+            self.turn(round, subject).note(name, Better::Higher, mean)
+        })
+    }
+
+    /// Compares the median of a figure with its bar. With a peer, the bar is for the quotient of
+    /// the two medians.
+    pub(crate) fn judge(&self, figure: &str, peer: Option<&str>, bar: Bar) {
+        let middle = |subject| median(&self.values(figure, subject)).unwrap_or(f64::NAN);
+        let value = middle(self.measured) / peer.map_or(1.0, middle);
+        let (sign, limit, is_met) = match bar {
+            Bar::AtLeast(limit) => ('≥', limit, value >= limit),
+            Bar::AtMost(limit) => ('≤', limit, value <= limit),
+        };
+        let unit = peer.map(|peer| format!("× {peer}")).unwrap_or_default();
+        let verdict = if is_met { "meets" } else { "**misses**" };
+        let line = format!("- {figure}: {value:.2}{unit} {verdict} the bar {sign} {limit}\n");
+        self.verdicts.borrow_mut().push_str(&line);
+        if !is_met {
+            self.has_missed_a_bar.set(true);
+        }
+    }
+
+    /// Fails if a figure of any part has missed its bar.
+    pub(crate) fn check_bars(&self) -> Result<()> {
+        if self.has_missed_a_bar.get() { Err(failure("a bar is missed")) } else { Ok(()) }
     }
 }
 
@@ -183,8 +248,13 @@ impl Turn<'_> {
 
     /// Notes the operations for each second of CPU time.
     pub(crate) fn note_cpu_rate(&self, load: &str, rate: f64) -> Result<()> {
-        self.note(&format!("{load}, ops/cpu-s"), Better::Higher, rate)
+        self.note(&cpu_rate_of(load), Better::Higher, rate)
     }
+}
+
+/// The name of the figure that [`Turn::note_cpu_rate`] notes.
+pub(crate) fn cpu_rate_of(load: &str) -> String {
+    format!("{load}, ops/cpu-s")
 }
 
 /// A directory of this process. Dropping it removes all that it holds.

@@ -205,8 +205,8 @@ fn build_programs(profile_directory: &Path) {
     }
     cargo.args(["test", "-q", "--workspace", "--no-run", "--test", "suite", "--target-dir"]);
     cargo.arg(profile_directory.parent().unwrap());
-    if profile_directory.ends_with("release") {
-        cargo.arg("--release");
+    if !profile_directory.ends_with("debug") {
+        cargo.arg("--profile").arg(profile_directory.file_name().unwrap());
     }
     assert!(cargo.status().unwrap().success());
 }
@@ -689,7 +689,7 @@ fn plot_of(lines: &[Value], directory: &Path) -> String {
 
 /// Runs a command at a tiny size, and returns the number of its figures.
 fn figures(name: &str, command: &str) -> usize {
-    let line = format!("{command} --peers none --scale 0.001 --rounds 1 --connections 2");
+    let line = format!("{command} --peers none --scale 0.001 --rounds 1");
     let (output, lines) = Bench::of_command(name, &line).run_with(&ferrokit_server());
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     of(&lines, "figure").len()
@@ -697,16 +697,98 @@ fn figures(name: &str, command: &str) -> usize {
 
 #[test]
 fn a_search_index_and_a_time_series_get_their_replies() {
-    assert_eq!(figures("modules", "modules --parts text,timeseries"), 3 + 4);
+    assert_eq!(figures("modules", "modules --parts text,timeseries --connections 2"), 3 + 4);
     Bench::of_command("peers", "modules --peers valkey").fails("valkey is none of kvrocks");
 }
 
 #[test]
 fn a_replica_and_an_import_hold_their_data() {
-    assert_eq!(figures("production", "production --parts replica,import"), 2 + 2);
+    assert_eq!(figures("production", "production --parts replica,import --connections 2"), 2 + 2);
 }
 
 #[test]
 fn a_feed_gets_an_entry_for_each_write() {
-    assert_eq!(figures("feeds", "production --parts feeds"), 4 + 5);
+    assert_eq!(figures("feeds", "production --parts feeds --connections 2"), 4 + 5);
+}
+
+#[test]
+fn two_builds_agree_on_a_graph() {
+    let server = ferrokit_server();
+    let line = "graphs --edges 1000 --loads aggregation,merge --scale 0.01 --rounds 1";
+    let mut bench = Bench::of_command("graphs", line);
+    bench.command.arg("--baseline-server").arg(&server);
+    let (output, lines) = bench.run_with(&server);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(of(&lines, "figure").len(), 2 * (2 + 2 + 3));
+}
+
+#[test]
+fn an_index_answers_hybrid_queries_and_survives_a_kill() {
+    assert_eq!(figures("search", "search --rest 0"), 6 + 2);
+}
+
+#[test]
+fn tenants_take_all_loads_and_fall_asleep() {
+    assert_eq!(figures("tenants", "tenants --parts loads,idle"), 4 * (14 + 1) + 5);
+}
+
+#[test]
+fn a_region_catches_up_in_both_ways() {
+    let line = "regions --parts catching-up --scale 0.001 --rounds 1";
+    let (output, lines) = Bench::of_command("regions", line).run_with(&ferrokit_server());
+    assert_eq!(of(&lines, "figure").len(), 2 * 2, "{}", String::from_utf8_lossy(&output.stderr));
+    let has_missed = String::from_utf8_lossy(&output.stdout).contains("**misses**");
+    assert_eq!(output.status.success(), !has_missed);
+}
+
+#[test]
+fn a_redis_follows_and_a_missed_bar_fails_the_run() {
+    let version = Command::new("redis-server").arg("--version").output().map(|it| it.stdout);
+    let version = String::from_utf8(version.unwrap_or_default()).unwrap();
+    let (_, number) = version.split_once("v=").unwrap_or_default();
+    if number.split('.').map_while(|part| part.parse::<u32>().ok()).lt([7, 2]) {
+        return ferrokit_testing::skip("it needs redis-server 7.2 or later");
+    }
+    let line = "redis-replica --scale 0.001 --rounds 1 --bar 1000";
+    let (output, lines) = Bench::of_command("redis-replica", line).run_with(&ferrokit_server());
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success());
+    assert!(text.contains("a bar is missed"), "{text}");
+    assert_eq!(of(&lines, "figure").len(), 2 * 2);
+}
+
+/// A shell script takes the place of Python with Celery.
+#[test]
+fn each_job_must_run_exactly_once() {
+    for fault in ["", "twice"] {
+        let line = "jobs --parts celery --python tests/support/fake_jobs --peers none --rounds 1";
+        let mut bench = Bench::of_command("jobs", line);
+        bench.command.env("FAULT", fault);
+        let (output, lines) = bench.run_with(&ferrokit_server());
+        let text = String::from_utf8_lossy(&output.stderr);
+        if text.contains("needs a network namespace") {
+            return ferrokit_testing::skip("no network namespace can be made");
+        }
+        assert_eq!(of(&lines, "figure").len(), 1, "{text}");
+        assert_eq!(output.status.success(), fault.is_empty(), "{text}");
+        assert_eq!(text.contains("not run exactly once"), !fault.is_empty(), "{text}");
+    }
+}
+
+#[test]
+fn an_option_without_an_effect_is_refused() {
+    for line in [
+        "graphs --loads device --engine lsm:db",
+        "graphs --loads loading --connections 2",
+        "jobs --parts bullmq --python python",
+        "jobs --seed 1",
+        "regions --parts writes --congestion cubic",
+        "regions --parts metadata --settle-time 1000",
+        "regions --baseline-server old",
+        "search --parts hybrid --rest 1",
+        "tenants --parts idle --baseline-server old",
+    ] {
+        Bench::of_command("no-effect", line).fails("has no effect");
+    }
+    Bench::of_command("no-effect", "search --peers redis").fails("has no peers");
 }

@@ -55,7 +55,8 @@ fn row(figure: &str, own: &[&Line], peer: &str, theirs: &[&Line]) -> Vec<String>
         Some(Better::Unranked) | None => None,
     };
     let ratio = ratio.map(shown).unwrap_or_default();
-    vec![figure.to_owned(), middle(own), peer.to_owned(), middle(theirs), ratio]
+    let own = if theirs.is_empty() { middle(own) + &spread(own) } else { middle(own) };
+    vec![figure.to_owned(), own, peer.to_owned(), middle(theirs), ratio]
 }
 
 fn values(lines: &[&Line]) -> Vec<(Moment, f64)> {
@@ -64,10 +65,21 @@ fn values(lines: &[&Line]) -> Vec<(Moment, f64)> {
 
 fn middle(lines: &[&Line]) -> String {
     let values: Vec<f64> = lines.iter().map(|(_, it)| it.value).collect();
-    match median(&values) {
-        None => String::new(),
-        Some(value) if value >= 100.0 || value.fract() == 0.0 => format!("{value:.0}"),
-        Some(value) if value >= 1.0 => format!("{value:.3}"),
-        Some(value) => format!("{value:.4}"),
+    median(&values).map(rounded).unwrap_or_default()
+}
+
+/// The least and the greatest value, for a figure that has no ratio to show its spread.
+fn spread(lines: &[&Line]) -> String {
+    let values = lines.iter().map(|(_, it)| it.value);
+    let min = values.clone().fold(f64::INFINITY, f64::min);
+    let max = values.fold(f64::NEG_INFINITY, f64::max);
+    if min < max { format!(" ({}-{})", rounded(min), rounded(max)) } else { String::new() }
+}
+
+fn rounded(value: f64) -> String {
+    match value {
+        _ if value >= 100.0 || value.fract() == 0.0 => format!("{value:.0}"),
+        1.0.. => format!("{value:.3}"),
+        _ => format!("{value:.4}"),
     }
 }

@@ -394,8 +394,8 @@ impl ServerArgs {
             return Err(Error::new(
                 ErrorKind::NotFound,
                 "bench.server",
-                "none of the servers is there; build ferrokit's with `cargo build --release -p \
-                 ferrokit-server -p ferrokit-node`",
+                "none of the servers is there; build ferrokit's with `cargo build --profile dist \
+                 -p ferrokit-server -p ferrokit-node`",
             ));
         }
         let index_of = |name: &str| names.iter().position(|other| *other == name);

@@ -18,7 +18,7 @@ pub(super) struct Programs {
     ferrokit_server: Option<PathBuf>,
     /// Another build of ferrokit's server, which takes part as `baseline` with the same settings.
     #[arg(long, value_name = "PATH")]
-    baseline_server: Option<PathBuf>,
+    pub(super) baseline_server: Option<PathBuf>,
     /// The program of Redis [default: the one on the PATH].
     #[arg(long, value_name = "PATH")]
     redis_server: Option<PathBuf>,
@@ -96,7 +96,8 @@ fn beside_this_program() -> Vec<PathBuf> {
         directories.extend([Some(own), own.parent()].into_iter().flatten().map(Path::to_owned));
     }
     let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| "target".into(), PathBuf::from);
-    directories.push(target.join("release"));
+    // Published figures are those of the profile `dist`.
+    directories.extend(["dist", "release"].map(|profile| target.join(profile)));
     directories
 }
 

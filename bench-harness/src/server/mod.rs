@@ -12,8 +12,9 @@
 //! | `script`, `requests`, `check` | requests generated before the run; the check of the replies |
 //! | [`protocol`], `resp`, `memcached` | the wire protocols |
 //! | `loads` | commands on all of Redis' types, with servers that take turns |
-//! | `modules`, `production`, `cluster` | the commands of these names |
-//! | `testbed` | the servers and the checked requests that those three share |
+//! | `modules`, `production`, `cluster`, `redis_replica`, `jobs`, `graphs`, `search`, `tenants`, `regions` | the commands of these names |
+//! | `testbed` | the servers and the checked requests that those share |
+//! | `network` | a network namespace, and a link with a delay |
 //! | `grpc` | the node, etcd and their baselines |
 //!
 //! Client and server share the machine's cores, so operations per second depend on both. Operations
@@ -31,13 +32,16 @@ pub mod command;
 mod connection;
 mod control;
 mod engine;
+pub(crate) mod graphs;
 pub(crate) mod grpc;
+pub(crate) mod jobs;
 mod limits;
 pub(crate) mod loads;
 mod locate;
 pub mod measure;
 mod memcached;
 pub(crate) mod modules;
+mod network;
 pub mod output;
 pub mod plan;
 mod product;
@@ -45,14 +49,18 @@ pub(crate) mod production;
 pub mod protocol;
 pub(crate) mod raw;
 mod reader;
+pub(crate) mod redis_replica;
+pub(crate) mod regions;
 mod requests;
 mod resp;
 pub mod rounds;
 pub mod running;
 mod script;
+pub(crate) mod search;
 mod socket;
 pub mod stop;
 pub mod subject;
+pub(crate) mod tenants;
 mod testbed;
 pub mod usage;
 

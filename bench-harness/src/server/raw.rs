@@ -1,10 +1,12 @@
-//! The system calls that have no safe wrapper: another process' CPU clock, and what a child does
-//! before it becomes another program.
+//! The system calls that have no safe wrapper: another process' CPU clock, what a child does
+//! before it becomes another program, namespaces, TUN devices, and the idle priority.
 
 #![expect(unsafe_code, reason = "calls of the C library, and code between fork and exec")]
 
+use std::fs::File;
 use std::io;
 use std::mem::MaybeUninit;
+use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
@@ -46,4 +48,37 @@ pub(crate) fn die_with_parent(command: &mut Command) {
     // and allocates nothing (an `io::Error` of an errno or a kind is no allocation); a lock of the
     // allocator taken here could hang the child.
     unsafe { command.pre_exec(before_exec) };
+}
+
+/// Moves this thread into a new network namespace, and if asked into a new user namespace.
+pub(super) fn unshare_network(with_user: bool) -> io::Result<()> {
+    let user = if with_user { libc::CLONE_NEWUSER } else { 0 };
+    // SAFETY: the call takes no pointer. Without CLONE_FILES, all threads keep one table of file
+    // descriptors; with two tables, a descriptor could mean another file in another thread.
+    checked(unsafe { libc::unshare(libc::CLONE_NEWNET | user) })
+}
+
+/// Makes an open `/dev/net/tun` the device `name`, whose packets have no extra header.
+pub(super) fn attach_tun(file: &File, name: &str) -> io::Result<()> {
+    // SAFETY: the structure has only integers and a raw pointer, for which zeros are valid.
+    let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
+    for (place, byte) in request.ifr_name.iter_mut().zip(name.bytes()) {
+        *place = byte as libc::c_char;
+    }
+    request.ifr_ifru.ifru_flags = (libc::IFF_TUN | libc::IFF_NO_PI) as libc::c_short;
+    // SAFETY: TUNSETIFF reads and writes one ifreq, which this is; a smaller structure would be
+    // written beyond its end.
+    checked(unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETIFF, &raw mut request) })
+}
+
+/// From now on, this thread gives its core up to any other.
+pub(super) fn take_idle_priority() -> io::Result<()> {
+    // SAFETY: the structure has only integers, for which zeros are valid.
+    let parameters: libc::sched_param = unsafe { std::mem::zeroed() };
+    // SAFETY: the call reads one sched_param, which this is, and does not keep the pointer.
+    checked(unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &parameters) })
+}
+
+fn checked(status: libc::c_int) -> io::Result<()> {
+    if status < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }

@@ -109,10 +109,15 @@ impl RunningServer {
         Some(SocketAddr::from((Ipv4Addr::LOCALHOST, port?)))
     }
 
-    pub(super) fn spawn(
+    pub(super) fn spawn(env: &Env, name: &str, command: Command, directory: &Path) -> Result<Self> {
+        Self::spawn_with_input(env, name, command, Stdio::null(), directory)
+    }
+
+    pub(super) fn spawn_with_input(
         env: &Env,
         name: &str,
         mut command: Command,
+        input: Stdio,
         directory: &Path,
     ) -> Result<Self> {
         let failed = |error| {
@@ -127,7 +132,7 @@ impl RunningServer {
             .map_err(failed)?;
         command
             .current_dir(directory)
-            .stdin(Stdio::null())
+            .stdin(input)
             .stdout(log.try_clone().map_err(failed)?)
             .stderr(log)
             .process_group(0);
@@ -144,6 +149,16 @@ impl RunningServer {
             directory: directory.to_owned(),
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         })
+    }
+
+    /// Adds arguments for the next [`respawn`](Self::respawn).
+    pub(super) fn add_arguments(&mut self, arguments: &[&str]) {
+        self.command.args(arguments);
+    }
+
+    /// Its working directory.
+    pub(super) fn directory(&self) -> &Path {
+        &self.directory
     }
 
     /// Kills the server if it still runs, and starts it again on its data.
@@ -253,7 +268,7 @@ impl RunningServer {
         Error::new(error.kind(), "bench.server", message)
     }
 
-    fn log(&self) -> String {
+    pub(super) fn log(&self) -> String {
         let text = read_text(&self.directory.join("log"));
         text.unwrap_or_else(|error| format!("(the log cannot be read: {error})"))
     }

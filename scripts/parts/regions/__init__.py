@@ -1,1 +1,1 @@
-"""The scenarios of scripts/regions, and the regions that they and scripts/bench-regions run."""
+"""The scenarios of scripts/regions, and the regions that they run."""

@@ -53,8 +53,6 @@ class Network:
         # In each direction.
         self.delay_secs = delay_secs
         self.hosts = 0
-        # The congestion control of new hosts. Empty leaves that of the system.
-        self.congestion = ""
         # Sources and destinations, as in the header of a packet.
         self.cuts: set[bytes] = set()
         self.in_flight: collections.deque[tuple[float, bytes]] = collections.deque()
@@ -85,8 +83,7 @@ class Network:
         ip(f"address add {subnet}.1/24 dev eth0", there)
         ip("link set eth0 up", there)
         ip("link set lo up", there)
-        control = f"congctl {self.congestion}" if self.congestion else ""
-        ip(f"route add 10.0.0.0/16 via {subnet}.254 {control}", there)
+        ip(f"route add 10.0.0.0/16 via {subnet}.254", there)
         return Host(f"{subnet}.1", there)
 
     def drop(self, source: Host, destination: Host) -> None:

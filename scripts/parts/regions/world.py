@@ -48,13 +48,13 @@ def with_clock(skew_secs: float) -> list[str]:
 class World(contextlib.ExitStack):
     """Starts regions, and kills them in the end. They are on loopback unless `spread` is called first."""
 
-    def __init__(self, program: Path, work: Path, engine: str, seed: int = 0, options: Sequence[str] = QUICK) -> None:
+    def __init__(self, program: Path, work: Path, engine: str, seed: int) -> None:
         super().__init__()
         self.program = program
         self.work = work
         self.engine = engine
         self.dice = random.Random(seed)
-        self.options = ["--engine", f"{engine}:data", "--appendonly", "yes", *options]
+        self.options = ["--engine", f"{engine}:data", "--appendonly", "yes", *QUICK]
         self.launcher: tuple[str, ...] = ()
         self.regions: list[Region] = []
         self.network: Network | None = None
@@ -196,7 +196,7 @@ def wait_until_equal(*regions: Region, pattern: str = "*") -> None:
         time.sleep(0.3)
 
 
-def wait_until_settled(*regions: Region, seconds: float = CATCH_UP_SECS) -> None:
+def wait_until_settled(*regions: Region) -> None:
     def left() -> dict[str, int]:
         return {
             f"{it} {field}": it.total(f"region_{field}")
@@ -204,7 +204,7 @@ def wait_until_settled(*regions: Region, seconds: float = CATCH_UP_SECS) -> None
             for field in ("shadow_entries", "log_commits")
         }
 
-    wait_until(lambda: not any(left().values()), lambda: f"no shadow and no log is left: {left()}", seconds, pause=0.2)
+    wait_until(lambda: not any(left().values()), lambda: f"no shadow and no log is left: {left()}", CATCH_UP_SECS, pause=0.2)
 
 
 def wait_for_rounds(region: Region, rounds: int) -> None:

@@ -31,3 +31,4 @@ pub(super) use args::{LoadArgs, default_operations};
 pub(crate) use catalog::listing;
 pub(super) use comparison::Comparison;
 pub(super) use figures::LoadFigures;
+pub(super) use template::LIMITER;

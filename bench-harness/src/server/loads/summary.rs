@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::figures::{Figure, Sense};
-use crate::ratio::{Ratio, TableRatio, median};
+use crate::ratio::{Ratio, TableRatio, geometric_mean, median};
 use crate::table::shown;
 
 /// The values of a load: by server, then by round.
@@ -152,11 +152,6 @@ pub(super) fn table_of_sizes(by_size: &[(usize, Summary<'_>)]) -> Option<String>
 
 fn ratio_cell(ratio: Option<TableRatio>) -> String {
     ratio.map_or_else(|| "-".to_owned(), shown)
-}
-
-fn geometric_mean(values: impl ExactSizeIterator<Item = f64>) -> f64 {
-    let count = values.len() as f64;
-    (values.map(f64::ln).sum::<f64>() / count).exp()
 }
 
 /// Lines of equally many cells: the first column to the left, the others to the right.

@@ -22,7 +22,7 @@ const VARIED_FACTOR_MAX: usize = 64;
 const FILLER_STARTS: u64 = 1 << 16;
 
 /// Counts a client's requests for ten minutes, and notes the count in a hash.
-const LIMITER: &str = "local calls = redis.call('INCR', KEYS[1]) \
+pub(in crate::server) const LIMITER: &str = "local calls = redis.call('INCR', KEYS[1]) \
     if calls == 1 then redis.call('PEXPIRE', KEYS[1], 600000) end \
     redis.call('HSET', KEYS[2], 'last', calls) \
     return calls";

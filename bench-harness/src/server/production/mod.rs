@@ -10,7 +10,7 @@ mod serving;
 use clap::{Args, ValueEnum, value_parser};
 use ferrokit_engine::Result;
 
-use super::testbed::{Program, Testbed, TestbedArgs, Traffic};
+use super::testbed::{ENGINE, Program, Testbed, TestbedArgs, Traffic};
 use crate::contest::Turn;
 use crate::dataset::VALUE_BYTES_MIN;
 use bulk::Dump;
@@ -70,8 +70,7 @@ impl ProductionArgs {
             "production, {connections} connections, pipeline {pipeline}, \
              RDB values of {value_size} bytes"
         );
-        let testbed =
-            &Testbed::new(&self.testbed, &benchmark, &["redis", "valkey"], "hybridlog:./db")?;
+        let testbed = &Testbed::new(&self.testbed, &benchmark, &["redis", "valkey"], ENGINE)?;
         self.parts
             .iter()
             .try_for_each(|part| testbed.contest.part(&|| self.run_part(testbed, *part)))

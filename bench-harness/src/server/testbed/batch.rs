@@ -3,6 +3,8 @@
 use std::ops::Range;
 
 use ferrokit_engine::{Error, Result};
+use rand::Rng;
+use rand::rngs::SmallRng;
 
 use crate::server::check::wrong_answer;
 use crate::server::client::{Client, Pace};
@@ -30,6 +32,27 @@ struct Request {
 }
 
 impl Batch {
+    /// Requests as `redis-benchmark` makes them: each `#` becomes twelve digits of a random number
+    /// below `keys`. Each `?` is `value`. Any reply but an error is accepted.
+    pub(in crate::server) fn random(
+        command: &str,
+        value: &[u8],
+        keys: usize,
+        requests: usize,
+        rng: &mut SmallRng,
+    ) -> Self {
+        let values = vec![value; command.matches('?').count()];
+        let mut batch = Self::default();
+        for _ in 0..requests {
+            let mut line = command.to_owned();
+            while let Some(at) = line.find('#') {
+                line.replace_range(at..=at, &format!("{:012}", rng.random_range(0..keys)));
+            }
+            batch.push_query(&line, &values);
+        }
+        batch
+    }
+
     /// Adds a request that must get `reply`.
     pub(in crate::server) fn push(&mut self, command: &str, arguments: &[&[u8]], reply: &[u8]) {
         let span = self.encode(command, arguments);

@@ -12,7 +12,7 @@ use super::{Batch, Program, Testbed, expect};
 use crate::contest::{PATIENCE, failure};
 use crate::server::client::{Client, Pace};
 use crate::server::connection::Connection;
-use crate::server::control::{Control, field_of};
+use crate::server::control::{Control, field_of, parse_number};
 use crate::server::product::Product;
 use crate::server::running::RunningServer;
 use crate::server::script::Script;
@@ -30,6 +30,16 @@ pub(in crate::server) struct Traffic {
 }
 
 impl Traffic {
+    /// One connection, on which the requests keep their order.
+    pub(in crate::server) const fn single(pipeline: usize) -> Self {
+        Self { connections: 1, pipeline }
+    }
+
+    /// The 50 connections of `redis-benchmark`.
+    pub(in crate::server) const fn usual(pipeline: usize) -> Self {
+        Self { connections: 50, pipeline }
+    }
+
     /// The requests of one pipeline on each connection.
     pub(in crate::server) fn wave(self) -> usize {
         self.connections * self.pipeline
@@ -112,6 +122,11 @@ impl<'a> Instance<'a> {
         field_of(&self.ask(&format!("INFO {section}"))?, name).map(str::to_owned)
     }
 
+    /// A number of `INFO`.
+    pub(in crate::server) fn figure(&self, section: &str, name: &str) -> Result<f64> {
+        Ok(parse_number(&self.info(section, name)?)? as f64)
+    }
+
     /// Adds the server's name and the end of its log to an error.
     pub(in crate::server) fn explain<T>(&self, result: Result<T>) -> Result<T> {
         result.map_err(|error| self.process.explained(error))
@@ -121,7 +136,7 @@ impl<'a> Instance<'a> {
         if self.process.has_ended()? { self.explain(Err(failure("it ended"))) } else { Ok(()) }
     }
 
-    pub(super) fn cpu_s(&self) -> Result<f64> {
+    pub(in crate::server) fn cpu_s(&self) -> Result<f64> {
         self.check_alive()?;
         Ok(self.process.usage()?.cpu_ns as f64 / 1e9)
     }
@@ -162,7 +177,12 @@ impl<'a> Instance<'a> {
 
     /// Sends requests that are not measured, in any order.
     pub(in crate::server) fn send(&self, batch: &mut Batch) -> Result<()> {
-        self.explain(batch.send(&mut self.connect(SWEEP, Access::Plain)?)).map(drop)
+        self.time(SWEEP, batch).map(drop)
+    }
+
+    /// Sends requests in a closed loop. Returns the seconds that it took.
+    pub(in crate::server) fn time(&self, traffic: Traffic, batch: &mut Batch) -> Result<f64> {
+        self.explain(batch.send(&mut self.connect(traffic, Access::Plain)?))
     }
 
     /// Sends requests wave by wave, so that those of different waves keep their order. Returns the

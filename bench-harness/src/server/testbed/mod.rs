@@ -1,4 +1,4 @@
-//! [`Testbed`]: the servers of the commands `modules`, `production` and `cluster`.
+//! [`Testbed`]: the servers of `modules`, `production` and the other commands with named figures.
 //!
 //! | module | subject |
 //! |---|---|
@@ -28,6 +28,10 @@ pub(super) use batch::{Batch, expect};
 pub(super) use instance::{Access, Instance, Traffic};
 pub(super) use strings::{Strings, Verb};
 
+/// The engine of ferrokit with its defaults.
+pub(super) const ENGINE: &str = "hybridlog:./db";
+/// Spares Redis and Valkey the rewrites of their logs.
+pub(super) const NO_REWRITES: [&str; 2] = ["--auto-aof-rewrite-percentage", "0"];
 /// Ports lie below those of outgoing connections, so that a restarted server finds its own free.
 const FIRST_PORT: u16 = 12_000;
 /// The cluster bus listens this far above a server's port.
@@ -43,9 +47,9 @@ pub(super) struct TestbedArgs {
     #[arg(long, value_delimiter = ',')]
     peers: Vec<String>,
     #[command(flatten)]
-    programs: Programs,
+    pub(super) programs: Programs,
     #[command(flatten)]
-    contest: ContestArgs,
+    pub(super) contest: ContestArgs,
 }
 
 /// A server that takes part.
@@ -81,7 +85,10 @@ impl Testbed {
             named => named.to_vec(),
         };
         if let Some(peer) = peers.iter().find(|peer| !known.contains(&peer.as_str())) {
-            let message = format!("--peers: {peer} is none of {}", known.join(", "));
+            let message = match known {
+                [] => "--peers: this measurement has no peers".to_owned(),
+                _ => format!("--peers: {peer} is none of {}", known.join(", ")),
+            };
             return Err(Error::invalid("bench", message));
         }
         let programs = find_programs(&args.programs, &peers)?;
@@ -99,6 +106,12 @@ impl Testbed {
     /// The build of ferrokit that is measured.
     pub(super) fn own(&self) -> &Program {
         &self.programs[0]
+    }
+
+    /// Redis, for a measurement that cannot do without it.
+    pub(super) fn redis(&self) -> Result<&Program> {
+        let redis = self.programs.iter().find(|it| it.product == Product::Redis);
+        redis.ok_or_else(|| failure("this needs the peer redis; name it with --redis-server"))
     }
 
     /// The builds of ferrokit, and `peer` if it takes part.

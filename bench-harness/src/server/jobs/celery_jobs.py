@@ -1,4 +1,4 @@
-"""The jobs that scripts/bench-jobs measures, which also explains the dialogue on stdin and stdout."""
+"""The jobs that `ferrokit-bench jobs` measures. mod.rs explains the dialogue on stdin and stdout."""
 
 import os
 import subprocess
@@ -42,6 +42,6 @@ def main() -> None:
     for line in sys.stdin:
         run(range(added, added + int(line)), payload)
         added += int(line)
-        print("done", flush=True)
+        print(f"{added} jobs are done", flush=True)
     worker.terminate()
     sys.exit(worker.wait(PATIENCE_SECS))

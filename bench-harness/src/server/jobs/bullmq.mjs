@@ -1,4 +1,4 @@
-// The jobs that scripts/bench-jobs measures, which also explains the dialogue on stdin and stdout.
+// The jobs that `ferrokit-bench jobs` measures. mod.rs explains the dialogue on stdin and stdout.
 import { appendFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -35,7 +35,7 @@ for await (const line of createInterface({ input: process.stdin })) {
   };
   await Promise.all(Array.from({ length: PRODUCERS }, produce));
   while (completed < end) await sleep(5);
-  console.log("done");
+  console.log(`${end} jobs are done`);
 }
 
 for (const worker of workers) await worker.close();

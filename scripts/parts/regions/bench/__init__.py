@@ -1,1 +1,0 @@
-"""The parts of scripts/bench-regions. Each prints a table, and returns whether its bars are met."""
