@@ -11,6 +11,7 @@ use ferrokit_module::Module;
 use ferrokit_redis_client::blocking::{Connection, connect};
 use ferrokit_server_core::configuration::settings::cluster::PEER_PORT_OFFSET;
 use ferrokit_server_core::server::program::show;
+use ferrokit_server_core::system::pool;
 use ferrokit_service::signals::Signals;
 use ferrokit_storage::{Host, IoBackend};
 
@@ -60,8 +61,7 @@ fn run(mut arguments: Arguments, _: Vec<Module>) -> Result<ExitCode> {
     }
     arguments.finish()?;
 
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
+    let runtime = pool::runtime().map_err(failed)?;
     runtime.block_on(async {
         let mut signals = Signals::new().map_err(failed)?;
         let mut demo = Demo::start(first..first + count)?;

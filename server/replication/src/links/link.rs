@@ -271,8 +271,9 @@ fn connect_aside(
     let Primary { host, port } = primary.clone();
     let connect = move || blocking::connect((host, port), CONNECT_TIME_MAX);
     // The receiver is gone if the order has changed.
-    let body = Box::new(move || drop(sender.send(connect())));
-    services.host.env.spawner.spawn("ferrokit-connect", body)?;
+    let dialing =
+        services.pool.spawn_blocking(super::DIALING, move |_| drop(sender.send(connect())));
+    let _dialing = dialing.map_err(io::Error::other)?;
     while !services.replication.role.is_outdated(order) {
         match receiver.recv_timeout(TICK) {
             Ok(outcome) => return outcome,

@@ -21,6 +21,7 @@ mod sources;
 mod tenants;
 
 use ferrokit_engine::{Error, Result};
+use ferrokit_server_core::system::pool;
 
 const OPERATION: &str = "cluster";
 
@@ -34,6 +35,6 @@ fn failed(name: &str) -> impl Fn(std::io::Error) -> Error {
 }
 
 fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = pool::runtime();
     runtime.map_err(|error| Error::io(OPERATION, error))?.block_on(Box::pin(work))
 }

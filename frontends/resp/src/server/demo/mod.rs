@@ -11,6 +11,7 @@ use ferrokit_engine::{Error, Result};
 use ferrokit_module::Module;
 use ferrokit_server_core::configuration::config::Config;
 use ferrokit_server_core::server::program::show;
+use ferrokit_server_core::system::pool;
 use ferrokit_server_tools::Tool;
 use ferrokit_server_tools::arguments::Arguments;
 use ferrokit_service::signals::Signals;
@@ -58,8 +59,7 @@ fn run(mut arguments: Arguments, modules: Vec<Module>) -> Result<ExitCode> {
     // So the slow log has something to show.
     config.set("save", "")?.set("slowlog-log-slower-than", "500")?;
 
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_all().build().map_err(failed)?;
+    let runtime = pool::runtime().map_err(failed)?;
     let mut signals = runtime.block_on(async { Signals::new() }).map_err(failed)?;
     host.fs.create_dir_all(&directory)?;
     let served = Server::start_with_modules(&host, &config, modules).and_then(|server| {
