@@ -35,34 +35,3 @@ fn collide(one: &Module, other: &Module) -> bool {
     let is_in_other = |name| other.commands.iter().any(|(command, _)| command.name == name);
     one.name == other.name || one.commands.iter().any(|(command, _)| is_in_other(command.name))
 }
-
-#[cfg(feature = "timeseries")]
-inventory::submit!(ferrokit_server_core::configuration::settings::checks::Check {
-    parameter: "ts-compaction-policy",
-    check: |rules| match rules.iter().find(|it| !ferrokit_timeseries::is_compaction_rule(it)) {
-        None => Ok(()),
-        Some(wrong) => {
-            let wrong = wrong.as_bytes().escape_ascii();
-            let examples = "avg:1h:30d, or avg:1d:0m:6h with an alignment";
-            Err(format!("'{wrong}' is no rule such as {examples}").into())
-        }
-    },
-});
-
-#[cfg(not(feature = "search"))]
-inventory::submit!(ferrokit_server_core::configuration::settings::checks::Check {
-    parameter: "search-embedders",
-    check: |words| match words {
-        [] => Ok(()),
-        _ => Err("this build has no search; build it with --features search".into()),
-    },
-});
-
-#[cfg(not(feature = "studio"))]
-inventory::submit!(ferrokit_server_core::configuration::settings::checks::Check {
-    parameter: "studio-addr",
-    check: |words| match words {
-        [] => Ok(()),
-        _ => Err("this build has no studio; build it with --features studio".into()),
-    },
-});

@@ -8,6 +8,7 @@
 #![deny(unsafe_code)]
 
 mod bundled;
+mod parameters;
 #[cfg(test)]
 mod reference;
 pub mod server;

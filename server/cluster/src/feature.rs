@@ -113,7 +113,7 @@ impl Feature for ClusterMode {
     }
 
     fn reconfigure(&self, _: &Services, subsystem: Subsystem) -> Result<(), Problem> {
-        if matches!(subsystem, Subsystem::Cluster | Subsystem::Port | Subsystem::TlsPort)
+        if matches!(subsystem, Subsystem::Router | Subsystem::Port | Subsystem::TlsPort)
             && let Ok(agent) = self.cluster.agent()
         {
             agent.announce();

@@ -4,6 +4,7 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | `parameters` | its parameters |
 //! | `state` | the gate, the keys of slots, and the addresses of servers |
 //! | `forwarding` | passes requests on, for clients that know no cluster |
 //! | `routing` | whether a request runs here, waits, is redirected or is forwarded |
@@ -23,6 +24,7 @@ pub mod agent;
 pub(crate) mod commands;
 pub(crate) mod feature;
 pub mod forwarding;
+pub mod parameters;
 mod routing;
 pub mod shard;
 pub mod state;

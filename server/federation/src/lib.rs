@@ -4,6 +4,7 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | `parameters` | its parameters |
 //! | `upstream` | a server that has the keys of some prefixes, and its pool of links |
 //! | `prefixes` | the rules of each tenant, and what they do to a request |
 //! | `info`, `metrics` | what monitoring sees |
@@ -19,6 +20,7 @@
 pub(crate) mod feature;
 pub(crate) mod info;
 pub(crate) mod metrics;
+pub mod parameters;
 pub mod prefixes;
 pub(crate) mod upstream;
 

@@ -4,6 +4,7 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | `parameters` | its parameters |
 //! | `cdc` | the commands of feeds, and what monitoring sees of them |
 //! | `pipelines` | the definitions of pipelines, their positions and their functions |
 //! | `delivery` | the tasks that run pipelines |
@@ -21,6 +22,7 @@ pub(crate) mod cdc;
 pub(crate) mod commands;
 pub(crate) mod delivery;
 pub(crate) mod feature;
+pub mod parameters;
 pub(crate) mod pipelines;
 
 pub use feature::install;

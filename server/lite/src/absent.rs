@@ -8,22 +8,47 @@ use ferrokit_protocol::{Command, shown};
 use ferrokit_redis::{ClientId, Store, Tally};
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::seams::{Assembly, Feature, UNROUTED};
+use ferrokit_server_core::configuration::settings::table::submit;
+use ferrokit_server_core::configuration::settings::unsupported::{self, Unsupported, Weight};
 use ferrokit_server_core::configuration::settings::value::Problem;
-use ferrokit_server_core::configuration::settings::{ROWS, Row, Settings};
+use ferrokit_server_core::configuration::settings::{Row, Settings, rows};
 use ferrokit_server_core::tenants::Catalog;
 
 const ADVICE: &str = "needs the full server, ferrokit-server";
 
 const TOOLS: &str = "cli cluster-backup cluster-restore compare demo demo-cluster export graph-load import restore top";
 
-/// How their names begin. As in the full server, the other parameters of a cluster need this one.
-const PARAMETERS: &str = "bf- cf- cluster-enabled federation- graph- key-policies pipeline- region \
-    search- studio- tenant- ts- vset-";
+/// The parameters of the core that only features act on.
+const PARAMETERS: &str = "cluster-enabled region-tls studio-tls tenant-";
 
 /// Their names, up to a dot.
 const COMMANDS: &str = "bf. cdc. cf. cluster clusterscan cms. ft. graph. json. pipeline. region \
     tdigest. tenant topk. ts. vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember \
     vrange vrem vsetattr vsim";
+
+submit!(unsupported::Absent(Unsupported {
+    names: &[
+        "bf-",
+        "cf-",
+        "federation-",
+        "graph-",
+        "key-policies",
+        "pipeline-",
+        "region",
+        "search-",
+        "studio-",
+        "ts-",
+        "vset-"
+    ],
+    weight: Weight::Safety,
+    why: "this parameter needs the full server, ferrokit-server",
+}));
+// Files have these also beside `cluster-enabled no`.
+submit!(unsupported::Absent(Unsupported {
+    names: &["availability-zone", "cluster-"],
+    weight: Weight::Behaviour,
+    why: "cluster mode needs the full server, ferrokit-server",
+}));
 
 pub(crate) fn check_tool(first_argument: &[u8]) -> Result<()> {
     match TOOLS.split(' ').find(|tool| tool.as_bytes() == first_argument) {
@@ -38,7 +63,7 @@ pub(crate) fn lacks_parameter(name: &str) -> bool {
 
 pub(crate) fn install(assembly: &mut Assembly) -> Result<()> {
     let absent = Absent { defaults: Settings::default() };
-    for row in ROWS {
+    for row in rows() {
         let checked = absent.check_change(row, &assembly.settings.show(row));
         checked.map_err(|why| Error::unsupported(row.name, why))?;
     }

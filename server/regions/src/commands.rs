@@ -14,7 +14,7 @@ use ferrokit_regions::PeerStatus;
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::all_shards::on_all_shards;
 use ferrokit_server_core::commands::blocked::{Blocked, DeferredReply};
-use ferrokit_server_core::commands::builtin::{help, waiting};
+use ferrokit_server_core::commands::builtin::waiting;
 use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::declaring::{Commands, Group};
 use ferrokit_server_core::commands::entry::Treatment;

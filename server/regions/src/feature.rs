@@ -19,6 +19,7 @@ use ferrokit_server_replication::state::role::Renewal;
 use ferrokit_slots::Gate;
 
 use crate::links::{self, RegionServices};
+use crate::parameters::RegionSettings;
 use crate::state::{Regions, options};
 use crate::{commands, info, metrics};
 
@@ -54,7 +55,7 @@ impl Feature for Regions {
     }
 
     fn reconfigure(&self, services: &Services, subsystem: Subsystem) -> Result<(), Problem> {
-        if subsystem == Subsystem::Region {
+        if subsystem == Subsystem::Feature {
             self.tune(&services.server().settings);
         }
         Ok(())
@@ -96,6 +97,10 @@ impl RegionHooks for Regions {
 
     fn name(&self, server: &Services) -> Option<String> {
         server.host.wait(options::name_of(&server.settings, server.store()))
+    }
+
+    fn is_configured(&self, settings: &Settings) -> bool {
+        !settings.region().name.is_empty() || !settings.region().announce.is_empty()
     }
 
     fn address(&self, settings: &Settings, own_end: &Address) -> String {

@@ -4,6 +4,7 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | `parameters` | its parameters |
 //! | `state` | the open region, its options and addresses |
 //! | `links` | the thread of a primary's region, and its links |
 //! | `commands`, `info`, `metrics` | REGION, and what monitoring sees |
@@ -21,6 +22,7 @@ pub(crate) mod feature;
 pub(crate) mod info;
 pub(crate) mod links;
 pub(crate) mod metrics;
+pub mod parameters;
 pub mod state;
 
 pub use feature::install;

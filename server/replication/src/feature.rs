@@ -16,6 +16,7 @@ use ferrokit_server_core::system::pool::Task;
 
 use crate::links::seeding::LogHold;
 use crate::links::{self, ReplicationServices};
+use crate::parameters::ReplicationSettings;
 use crate::state::Replication;
 use crate::{commands, info};
 
@@ -76,7 +77,8 @@ impl Feature for Replicating {
         let is_used = replicas.all().iter().any(|replica| replica.is_ferrokit());
         // An erasure waits until the log is let go.
         let is_erasing = server.tenants.is_erasing.load(Ordering::Relaxed);
-        let backlog = if is_erasing { 0 } else { server.settings.repl_backlog_size.get() };
+        let backlog =
+            if is_erasing { 0 } else { server.settings.replication().repl_backlog_size.get() };
         if let Err(error) = stream.upkeep(server.store(), &server.settings, is_used, backlog).await
         {
             tracing::debug!(%error, "the log for replicas moves on later");

@@ -6,6 +6,7 @@ use ferrokit_server_core::commands::builtin::info::Text;
 use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::configuration::settings::primary::Primary;
 
+use crate::parameters::ReplicationSettings;
 use crate::state::Replication;
 use crate::state::command_streams::Extent;
 use crate::state::records::Id;
@@ -42,7 +43,7 @@ pub(crate) fn replication(cx: &Context<'_>, replication: &Replication, out: &mut
     out.field("master_repl_offset", if order.primary.is_some() { link.offset } else { own_offset });
     out.field("second_repl_offset", left_at.map_or(-1, |it| i128::from(it.offset) + 1));
     out.field("repl_backlog_active", u8::from(stream.kept_from.is_some()));
-    out.field("repl_backlog_size", services.settings.repl_backlog_size.get());
+    out.field("repl_backlog_size", services.settings.replication().repl_backlog_size.get());
     out.field("repl_backlog_first_byte_offset", stream.kept_from.unwrap_or(0));
     out.field("repl_backlog_histlen", own_offset.saturating_sub(stream.kept_from.unwrap_or(0)));
 }
@@ -54,7 +55,7 @@ fn of_shown_stream(cx: &Context<'_>, shown: &Extent, out: &mut Text) {
     out.field("master_repl_offset", shown.position.offset);
     out.field("second_repl_offset", -1);
     out.field("repl_backlog_active", 1);
-    out.field("repl_backlog_size", cx.services.settings.repl_backlog_size.get());
+    out.field("repl_backlog_size", cx.services.settings.replication().repl_backlog_size.get());
     out.field("repl_backlog_first_byte_offset", shown.kept_from + 1);
     out.field("repl_backlog_histlen", shown.kept_bytes());
 }
@@ -107,7 +108,10 @@ fn of_replica(
     out.field("master_refused", u8::from(link.objection.is_some()));
     out.field("slave_priority", replication.priority());
     out.field("slave_read_only", 1);
-    out.field("replica_announced", u8::from(services.settings.replica_announced.get()));
+    out.field(
+        "replica_announced",
+        u8::from(services.settings.replication().replica_announced.get()),
+    );
 }
 
 fn of_replicas(replication: &Replication, own_offset: u64, out: &mut Text) {

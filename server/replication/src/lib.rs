@@ -4,6 +4,7 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | `parameters` | its parameters |
 //! | `state` | whom the server follows, and who follows it |
 //! | `links` | the threads that carry data between servers; the files that Redis has left |
 //! | `commands`, `info` | REPLICAOF and its relatives; the fields of INFO |
@@ -20,6 +21,7 @@ pub mod commands;
 pub(crate) mod feature;
 pub(crate) mod info;
 pub mod links;
+pub mod parameters;
 pub mod state;
 
 pub use feature::install;

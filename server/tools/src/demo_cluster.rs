@@ -9,7 +9,7 @@ use std::time::Duration;
 use ferrokit_engine::{Env, Error, Result};
 use ferrokit_module::Module;
 use ferrokit_redis_client::blocking::{Connection, connect};
-use ferrokit_server_core::configuration::settings::cluster::PEER_PORT_OFFSET;
+use ferrokit_server_cluster::parameters::PEER_PORT_OFFSET;
 use ferrokit_server_core::server::program::show;
 use ferrokit_server_core::system::pool;
 use ferrokit_service::signals::Signals;

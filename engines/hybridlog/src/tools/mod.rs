@@ -16,7 +16,7 @@ mod verify;
 pub use repair::{Repaired, repair};
 pub use verify::{Verified, verify};
 
-use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_engine::{Error, Result};
 use ferrokit_storage::lost::tells_of_damage;
 
 /// Adds an error that indicates damage to `damage`, and returns `None`. Other errors propagate.

@@ -26,7 +26,7 @@ pub use verify::{Verified, verify};
 
 use std::io;
 
-use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_engine::{Error, Result};
 use ferrokit_primitives::sort;
 use ferrokit_storage::lost::tells_of_damage;
 use ferrokit_storage::{DirLock, Host};

@@ -13,6 +13,8 @@ use ferrokit_server_core::commands::seams::Feature;
 use ferrokit_server_core::system::lock;
 use ferrokit_studio::{Backend, Options, Studio};
 
+use crate::parameters::studio::StudioSettings;
+
 #[derive(Default)]
 pub(super) struct StudioFeature(Mutex<Option<Studio>>);
 
@@ -36,9 +38,9 @@ impl Feature for StudioFeature {
 /// `None` without a `studio-addr`.
 fn start(services: &Arc<Services>) -> Result<Option<Studio>> {
     let settings = &services.settings;
-    let Ok(address) = settings.studio_addr.to_text().parse() else { return Ok(None) };
+    let Ok(address) = settings.studio().addr.to_text().parse() else { return Ok(None) };
     let mut options = Options::new(address);
-    options.hosts.clone_from(&settings.studio_hosts.get().0);
+    options.hosts.clone_from(&settings.studio().hosts.get().0);
     let backend = Arc::new(ThisServer(Arc::clone(services)));
     let studio = Studio::start(options, backend, &services.host.env)?;
     tracing::info!(url = studio.url(), "the studio is served");

@@ -23,11 +23,14 @@ const CRATES: &[(&str, &[&str])] = &[
             "server",
         ],
     ),
-    ("replication", &["state", "links", "commands", "info", "feature"]),
-    ("regions", &["state", "links", "commands", "info", "metrics", "feature"]),
-    ("cluster", &["state", "forwarding", "routing", "agent", "commands", "shard", "feature"]),
-    ("federation", &["upstream", "prefixes", "info", "metrics", "feature"]),
-    ("feeds", &["cdc", "pipelines", "delivery", "commands", "feature"]),
+    ("replication", &["parameters", "state", "links", "commands", "info", "feature"]),
+    ("regions", &["parameters", "state", "links", "commands", "info", "metrics", "feature"]),
+    (
+        "cluster",
+        &["parameters", "state", "forwarding", "routing", "agent", "commands", "shard", "feature"],
+    ),
+    ("federation", &["parameters", "upstream", "prefixes", "info", "metrics", "feature"]),
+    ("feeds", &["parameters", "cdc", "pipelines", "delivery", "commands", "feature"]),
     ("tenants", &["hosting", "importing", "commands", "metrics", "feature"]),
 ];
 

@@ -1,6 +1,5 @@
 //! [`Readers`]: the feeds, the tap and the replicator, for which commits make a record of their changes.
 
-use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};

@@ -29,6 +29,7 @@ use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::network::{listening, tls};
 use ferrokit_server_core::system::pool::{self, Lane, Stop};
+use ferrokit_server_replication::parameters::ReplicationSettings;
 use ferrokit_slots::{Agent, Config, PROTOCOLS, View, slot_of};
 use ferrokit_storage::atomic_file::join;
 use futures_util::StreamExt;
@@ -37,6 +38,8 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use self::member::Member;
+use crate::parameters::ClusterSettings;
+use crate::parameters::PEER_PORT_OFFSET;
 use crate::state::Clustering;
 
 /// Both threads have runtimes of their own, whose end also ends the tasks of Raft and of gRPC.
@@ -63,13 +66,13 @@ impl Preparation {
     /// Checks the parameters, and listens for the other servers.
     pub(crate) fn new(services: &Services, has_free_port: bool) -> Result<Self> {
         let settings = &services.settings;
-        if settings.replicaof.get().0.is_some() {
+        if settings.replication().replicaof.get().0.is_some() {
             return Err(Error::invalid(
                 "--replicaof",
                 "in a cluster, CLUSTER REPLICATE makes a replica",
             ));
         }
-        let listeners = listening::listen_for_peers(settings, has_free_port)?;
+        let listeners = listen_for_peers(settings, has_free_port)?;
         let security = security(settings)?;
         let is_local = settings.bind.get().0.iter().all(|it| it.address.is_loopback());
         let is_open = services.access.users.default_user().permissions().is_open();
@@ -82,7 +85,7 @@ impl Preparation {
                 "any machine could join this server's cluster, and read its data: give a secret";
             return Err(Error::invalid("--cluster-secret", why));
         }
-        let name = format!("{}.d", settings.cluster_config_file.to_text());
+        let name = format!("{}.d", settings.cluster().config_file.to_text());
         let directory =
             if name.starts_with('/') { name } else { join(&settings.dir.to_text(), &name) };
         Ok(Self { listeners, security, directory })
@@ -98,8 +101,8 @@ impl Preparation {
 }
 
 fn security(settings: &Settings) -> Result<Security> {
-    let mut tokens = settings.cluster_secret.get().0.clone();
-    let mut passwords = [&settings.masterauth, &settings.requirepass].into_iter();
+    let mut tokens = settings.cluster().secret.get().0.clone();
+    let mut passwords = [&settings.replication().masterauth, &settings.requirepass].into_iter();
     if tokens.is_empty() {
         tokens.extend(passwords.find(|it| !it.is_empty()).map(|it| it.to_text()));
     }
@@ -164,7 +167,7 @@ fn open_agent(
         directory: join(&preparation.directory, "raft"),
         network: Arc::new(Tcp),
         security: preparation.security.clone(),
-        seeds: services.settings.cluster_seeds.get().peer_addresses.clone(),
+        seeds: services.settings.cluster().seeds.get().peer_addresses.clone(),
         protocols: PROTOCOLS,
         bulk_runtime,
     };
@@ -252,4 +255,25 @@ impl Deref for ClusterServices {
     fn deref(&self) -> &Arc<Services> {
         &self.core
     }
+}
+
+/// The sockets for the other servers of a cluster. Beside a free port they take a free one too.
+fn listen_for_peers(settings: &Settings, has_free_port: bool) -> Result<Vec<TcpListener>> {
+    let [port, tls_port, peer_port] =
+        [&settings.port, &settings.tls_port, &settings.cluster().port]
+            .map(|it| u16::try_from(it.get()).unwrap_or(0));
+    let base =
+        if port == 0 || settings.tls_cluster.get() && tls_port != 0 { tls_port } else { port };
+    if base == 0 {
+        return Err(Error::invalid("--cluster-enabled", "a cluster needs a port or a tls-port"));
+    }
+    let port = match base.checked_add(PEER_PORT_OFFSET) {
+        _ if peer_port != 0 || has_free_port => peer_port,
+        Some(port) => port,
+        None => {
+            return Err(Error::invalid("--cluster-port", "it is needed with a port above 55535"));
+        }
+    };
+    let advise = |error: Error| Error::new(error.kind(), "--cluster-port", error.to_string());
+    listening::listen_beside(settings, port).map_err(advise)
 }

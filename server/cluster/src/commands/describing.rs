@@ -8,11 +8,11 @@ use ferrokit_protocol::Reply;
 use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::declaring::Group;
 use ferrokit_server_core::commands::tenancy::Scope;
-use ferrokit_server_core::configuration::settings::choices::EndpointType;
 use ferrokit_slots::wire::{Server, Shard};
 use ferrokit_slots::{SLOTS, View};
 
 use super::{Mode, error, named, view};
+use crate::parameters::EndpointType;
 use crate::state::Clustering;
 use crate::state::endpoints::Endpoints;
 

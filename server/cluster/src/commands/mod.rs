@@ -18,7 +18,6 @@ mod slots;
 
 use std::sync::Arc;
 
-use ferrokit_module::Arity::Exactly;
 use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::shown;
 use ferrokit_redis::{Refusal, Result};

@@ -11,7 +11,6 @@ use ferrokit_server_core::commands::builtin::help;
 use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::declaring::Group;
 use ferrokit_server_core::commands::tenancy::Scope;
-use ferrokit_server_core::configuration::settings::cluster::PEER_PORT_OFFSET;
 use ferrokit_server_core::configuration::settings::primary::{Primary, parse_host};
 use ferrokit_server_replication::state::hooks::RegionHooks;
 use ferrokit_server_replication::state::role::{Renewal, Role};
@@ -21,6 +20,8 @@ use ferrokit_slots::{SlotSet, View, join_address};
 use subtle::ConstantTimeEq;
 
 use super::{DECIDED, Mode, decide, error, named, view, with_agent};
+use crate::parameters::ClusterSettings;
+use crate::parameters::PEER_PORT_OFFSET;
 use crate::state::slot_keys;
 
 /// How long a command waits for this server to act on a decision, or to learn of a new server.
@@ -141,7 +142,7 @@ fn forwarded(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     match cx.args.len() {
         2 => {}
         4 => {
-            let secrets = cx.services.settings.cluster_secret.get();
+            let secrets = cx.services.settings.cluster().secret.get();
             let is_peer = secrets.0.iter().any(|it| it.as_bytes().ct_eq(cx.args.at(3)).into());
             let user = cx.services.access.users.get(cx.args.at(2));
             log_in_as(

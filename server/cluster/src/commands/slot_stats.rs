@@ -11,11 +11,12 @@ use ferrokit_server_core::commands::builtin::arguments::slot_at;
 use ferrokit_server_core::commands::context::{Context, Origin};
 use ferrokit_server_core::commands::declaring::Group;
 use ferrokit_server_core::commands::tenancy::Scope;
-use ferrokit_server_core::configuration::settings::slot_metrics::SlotMetrics;
 use ferrokit_slots::wire::Shard;
 use ferrokit_slots::{SLOTS, Slot, SlotSet, Volume, slot_of};
 
 use super::{Mode, error, help, view};
+use crate::parameters::ClusterSettings;
+use crate::parameters::slot_metrics::SlotMetrics;
 
 const DEFAULT_LIMIT: usize = 16;
 /// The columns of the reply, each with what must be enabled for it.
@@ -52,7 +53,7 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
 
 async fn slot_stats(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     let mut slots = view(mode)?.shard().map(Shard::slots).unwrap_or_default();
-    let enabled = cx.services.settings.cluster_slot_stats_enabled.get();
+    let enabled = cx.services.settings.cluster().slot_stats_enabled.get();
     let ranking = if cx.args.is(2, "slotsrange") && cx.args.len() == 5 {
         slots = &slots & &parse_range(cx)?;
         None

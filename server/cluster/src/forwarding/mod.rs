@@ -30,6 +30,7 @@ use tokio::time::{Instant, sleep};
 use self::errand::{Errand, Merge, Part, Target};
 use self::peer::{Login, Peer};
 use self::unconfirmed::Unconfirmed;
+use crate::parameters::ClusterSettings;
 use crate::state::refusals::{TRY_AGAIN, UNASSIGNED};
 
 /// What a server that forwards gets instead of a redirection. A script that has run may answer with
@@ -92,7 +93,7 @@ impl Origin<'_> {
         if self.is_interactive {
             return INTERACTIVE_PATIENCE;
         }
-        Duration::from_millis(self.settings.cluster_node_timeout.get_unsigned()) + EXTRA_PATIENCE
+        Duration::from_millis(self.settings.cluster().node_timeout.get_unsigned()) + EXTRA_PATIENCE
     }
 }
 

@@ -15,6 +15,7 @@ use ferrokit_slots::wire::Profile;
 
 use super::NOT_RUN;
 use super::errand::Part;
+use crate::parameters::ClusterSettings;
 
 const CONNECT_TIME: Duration = Duration::from_secs(2);
 const SCRIPTS_MAX: usize = 1024;
@@ -51,7 +52,7 @@ fn endpoint<'s>(settings: &Settings, server: &'s Profile) -> Endpoint<'s> {
 
 /// The requests that log in.
 fn greeting(settings: &Settings, login: &Login) -> Result<Requests> {
-    let secrets = settings.cluster_secret.get();
+    let secrets = settings.cluster().secret.get();
     let password = settings.requirepass.get();
     let mut requests = Requests::default();
     match secrets.0.first() {

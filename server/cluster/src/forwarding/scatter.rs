@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::errand::{Errand, Merge, Target, take_header, take_string};
 use super::{Failure, Forwarder, Origin, RETRY_PAUSE};
+use crate::parameters::ClusterSettings;
 use crate::state::refusals::TRY_AGAIN;
 
 const DAMAGED: Refusal = Refusal::text("ERR a shard has sent an answer of an unknown form");
@@ -46,7 +47,7 @@ impl Forwarder {
                 .values()
                 .filter(|shard| !shard.slots().is_empty() || errand.reaches_empty_shards);
             let assigned = owners.clone().map(|shard| shard.slots().len()).sum();
-            if !view.is_covered && origin.settings.cluster_require_full_coverage.get() {
+            if !view.is_covered && origin.settings.cluster().require_full_coverage.get() {
                 return Err(DOWN.into());
             }
             let shards: Vec<u64> =

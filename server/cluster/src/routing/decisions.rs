@@ -16,6 +16,7 @@ use ferrokit_slots::{Intent, Pass, Route, Slot, slot_of};
 
 use super::session::Routing;
 use crate::forwarding::NOT_RUN;
+use crate::parameters::ClusterSettings;
 use crate::state::endpoints::Endpoints;
 use crate::state::refusals::{DOWN_FOR_WRITES, TRY_AGAIN, UNASSIGNED, moved};
 
@@ -138,14 +139,14 @@ impl<'r> Decider<'r> {
             route => route,
         };
         let is_down = route == Route::Down
-            || !pass.is_covered && settings.cluster_require_full_coverage.get();
+            || !pass.is_covered && settings.cluster().require_full_coverage.get();
         if !is_down || route == Route::Unassigned {
             return route;
         }
         let is_allowed = match is_channel {
-            true => settings.cluster_allow_pubsubshard_when_down.get(),
+            true => settings.cluster().allow_pubsubshard_when_down.get(),
             false => {
-                settings.cluster_allow_reads_when_down.get()
+                settings.cluster().allow_reads_when_down.get()
                     && !flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE)
             }
         };
@@ -167,7 +168,7 @@ impl<'r> Decider<'r> {
                 moved(slot.unwrap_or_default(), server, endpoints)
             }
             Route::Unassigned => UNASSIGNED,
-            Route::Down if settings.cluster_allow_reads_when_down.get() => DOWN_FOR_WRITES,
+            Route::Down if settings.cluster().allow_reads_when_down.get() => DOWN_FOR_WRITES,
             Route::Down => DOWN,
             Route::Here | Route::OnCopy | Route::Undecided | Route::Overdue => TRY_AGAIN,
         }

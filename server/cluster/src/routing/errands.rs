@@ -19,6 +19,7 @@ use ferrokit_slots::{Slot, slot_of};
 use super::decisions::Demand;
 use super::session::Routing;
 use crate::forwarding::errand::{Errand, Merge, Part, Target};
+use crate::parameters::ClusterSettings;
 
 const NOT_IN_TRANSACTION: Refusal = Refusal::text(
     "ERR this command asks all shards of the cluster, so a transaction or a script cannot run it",
@@ -27,7 +28,7 @@ const NOT_IN_TRANSACTION: Refusal = Refusal::text(
 /// Whether this server forwards for a session. Invalidations and messages would not come back.
 pub(super) fn is_on(services: &Services, session: &Session) -> bool {
     // A browser cannot follow a redirection.
-    (services.settings.cluster_forwarding.get() || session.client.is_of_studio)
+    (services.settings.cluster().forwarding.get() || session.client.is_of_studio)
         && !session.routing.is_forwarded
         && !session.modes.intersects(Modes::TRACKING | Modes::SUBSCRIBED)
 }

@@ -19,11 +19,12 @@ use ferrokit_protocol::{Slot, SlotSet};
 use ferrokit_server_core::commands::seams::{Router, SessionRouter, SlotCost};
 use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::configuration::settings::shutdown_flags::ShutdownFlags;
-use ferrokit_server_core::configuration::settings::slot_metrics::SlotMetrics;
 use ferrokit_slots::wire::Shard;
 use ferrokit_slots::{Intent, Route};
 
 use self::session::Routing;
+use crate::parameters::ClusterSettings;
+use crate::parameters::slot_metrics::SlotMetrics;
 use crate::state::Clustering;
 
 #[async_trait(?Send)]
@@ -49,12 +50,12 @@ impl Router for Clustering {
     }
 
     fn counts_costs(&self, settings: &Settings) -> bool {
-        settings.cluster_slot_stats_enabled.get().intersects(SlotMetrics::CPU | SlotMetrics::NET)
+        settings.cluster().slot_stats_enabled.get().intersects(SlotMetrics::CPU | SlotMetrics::NET)
     }
 
     fn count_cost(&self, settings: &Settings, slot: Slot, cost: SlotCost) {
         let counters = self.usage.of(slot);
-        let metrics = settings.cluster_slot_stats_enabled.get();
+        let metrics = settings.cluster().slot_stats_enabled.get();
         if metrics.contains(SlotMetrics::CPU) {
             counters.nanos.fetch_add(cost.nanos, Ordering::Relaxed);
         }

@@ -7,10 +7,13 @@ use std::sync::Mutex;
 use ferrokit_server_core::clients::address::Address;
 use ferrokit_server_core::clients::client::Client;
 use ferrokit_server_core::configuration::settings::Settings;
-use ferrokit_server_core::configuration::settings::choices::EndpointType;
 use ferrokit_server_core::system::lock;
+use ferrokit_server_regions::parameters::RegionSettings;
 use ferrokit_slots::View;
 use ferrokit_slots::wire::{Profile, Server};
+
+use crate::parameters::ClusterSettings;
+use crate::parameters::EndpointType;
 
 /// How one client reaches the servers.
 #[derive(Clone, Copy)]
@@ -28,8 +31,8 @@ impl<'e> Endpoints<'e> {
             Address::Tcp(local) => i64::from(local.port()) == settings.tls_port.get(),
             Address::Unix(_) => settings.tls_cluster.get(),
         };
-        let preferred = settings.cluster_preferred_endpoint_type.get();
-        let is_announced = !settings.cluster_announce_ip.is_empty();
+        let preferred = settings.cluster().preferred_endpoint_type.get();
+        let is_announced = !settings.cluster().announce_ip.is_empty();
         Self { view, client, preferred, has_tls, is_announced }
     }
 
@@ -74,27 +77,30 @@ impl Announcer {
     /// `toward` is a host of the cluster, or empty.
     pub(crate) fn profile(&self, settings: &Settings, toward: &str) -> Profile {
         let port = |announced: u64, own: u64| if announced == 0 { own } else { announced } as u32;
-        let host = match settings.cluster_announce_ip.to_text() {
+        let host = match settings.cluster().announce_ip.to_text() {
             announced if announced.is_empty() => self.own_address(settings, toward).to_string(),
             announced => announced,
         };
         Profile {
             host,
-            port: port(settings.cluster_announce_port.get_unsigned(), settings.port.get_unsigned()),
+            port: port(
+                settings.cluster().announce_port.get_unsigned(),
+                settings.port.get_unsigned(),
+            ),
             tls_port: port(
-                settings.cluster_announce_tls_port.get_unsigned(),
+                settings.cluster().announce_tls_port.get_unsigned(),
                 settings.tls_port.get_unsigned(),
             ),
             peer_port: port(
-                settings.cluster_announce_bus_port.get_unsigned(),
+                settings.cluster().announce_bus_port.get_unsigned(),
                 self.peer_port.into(),
             ),
-            hostname: settings.cluster_announce_hostname.to_text(),
-            nickname: settings.cluster_announce_human_nodename.to_text(),
-            zone: settings.cluster_zone.to_text(),
-            timeout_millis: settings.cluster_node_timeout.get_unsigned(),
-            never_succeeds: settings.cluster_replica_no_failover.get(),
-            region_address: settings.region_announce.to_text(),
+            hostname: settings.cluster().announce_hostname.to_text(),
+            nickname: settings.cluster().announce_human_nodename.to_text(),
+            zone: settings.cluster().zone.to_text(),
+            timeout_millis: settings.cluster().node_timeout.get_unsigned(),
+            never_succeeds: settings.cluster().replica_no_failover.get(),
+            region_address: settings.region().announce.to_text(),
         }
     }
 

@@ -6,6 +6,7 @@ use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_replication::state::role::{LinkStatus, Phase};
 
 use super::Clustering;
+use crate::parameters::ClusterSettings;
 
 impl Clustering {
     /// Whether this server serves clients, as far as the cluster is concerned.
@@ -13,7 +14,7 @@ impl Clustering {
         let view = self.gate.view();
         let has_slots = view.map.shards.values().any(|shard| !shard.slot_bounds.is_empty());
         let is_covered =
-            view.is_covered || has_slots && !settings.cluster_require_full_coverage.get();
+            view.is_covered || has_slots && !settings.cluster().require_full_coverage.get();
         is_covered && !self.gate.is_down(now)
     }
 

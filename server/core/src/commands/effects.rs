@@ -10,7 +10,7 @@ use super::session::Session;
 use super::{metering, permission};
 use crate::access::audit::Event;
 use crate::access::denials::Denial;
-use crate::configuration::settings::policies::REDACTED;
+use crate::commands::redaction::REDACTED;
 use crate::statistics::TimedCalls;
 
 /// Numbers are those of commands in the registry.

@@ -42,7 +42,7 @@ mod module_frontend;
 pub mod per_client;
 pub mod permission;
 mod reconfigure;
-pub(crate) mod redaction;
+pub mod redaction;
 pub mod registry;
 mod relaying;
 mod run;

@@ -35,7 +35,7 @@ fn apply(services: &Services, subsystem: Subsystem) -> Result<(), Problem> {
             assign(settings, "dir", &absolute_directory(&settings.dir.to_text())?)?;
         }
         // Only features act on these.
-        Subsystem::Cluster | Subsystem::Region | Subsystem::Prefixes => {}
+        Subsystem::Router | Subsystem::Feature | Subsystem::Rules => {}
         Subsystem::Modules => services.configure_modules(),
         Subsystem::LogLevel => services.logs.set_level(settings.loglevel.get()),
     }

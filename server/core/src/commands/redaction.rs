@@ -7,7 +7,9 @@ use super::entry::key_indexes;
 use super::seams::Rules;
 use crate::commands::entry::{CommandEntry, ScriptSource};
 use crate::commands::session::Session;
-use crate::configuration::settings::policies::REDACTED;
+
+/// What a log has in place of a value.
+pub const REDACTED: &str = "(redacted)";
 
 /// Without a key, the arguments of these can still have the values of any key.
 const QUERIES: Categories = Categories::SEARCH.union(Categories::TIMESERIES);

@@ -10,7 +10,7 @@ use ferrokit_engine::Result;
 use super::settings::load::{refused, variable};
 use super::settings::value::Hint;
 use super::settings::words::split_line;
-use super::settings::{ROWS, Settings, row};
+use super::settings::{Settings, row, rows};
 
 /// What a command line asks for.
 #[derive(Debug, PartialEq, Eq)]
@@ -105,7 +105,7 @@ fn lines(arguments: &[Vec<u8>]) -> Result<Vec<Vec<Vec<u8>>>> {
 fn split_option(option: &[u8]) -> Option<Vec<Vec<u8>>> {
     let equals = option.iter().position(|byte| *byte == b'=');
     if let Some((name, value)) = equals.and_then(|at| option.split_at_checked(at))
-        && row(name).is_some()
+        && (row(name).is_some() || super::settings::unsupported::find_absent(name).is_some())
     {
         return Some(vec![name.to_vec(), value.get(1..).unwrap_or_default().to_vec()]);
     }
@@ -144,7 +144,7 @@ pub fn command() -> Command {
                 .action(ArgAction::SetTrue)
                 .help("Lists the engines that can be named by --engine"),
         );
-    for row in ROWS {
+    for row in rows() {
         let parameter = (row.value)(&defaults);
         let default = String::from_utf8_lossy(&parameter.show()).into_owned();
         let default = if default.is_empty() { "none".to_owned() } else { default };

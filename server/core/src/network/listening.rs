@@ -17,7 +17,6 @@ use super::inner::InnerListener;
 use super::tls::Tls;
 use super::unix::SocketFile;
 use crate::configuration::settings::Settings;
-use crate::configuration::settings::cluster::PEER_PORT_OFFSET;
 use crate::system::lock;
 
 /// A listening socket of one worker.
@@ -224,28 +223,12 @@ fn addresses(settings: &Settings, mut port: u16, held: &[SocketAddr]) -> Result<
     Ok(addresses.into_iter().map(|address| SocketAddr::new(address, port)).collect())
 }
 
-/// The sockets for the other servers of a cluster. Beside a free port they take a free one too.
+/// Sockets on another port of the same addresses.
 ///
 /// # Errors
 /// Those of [`Listening::start`].
-pub fn listen_for_peers(settings: &Settings, has_free_port: bool) -> Result<Vec<TcpListener>> {
-    let [port, tls_port, peer_port] = [&settings.port, &settings.tls_port, &settings.cluster_port]
-        .map(|it| u16::try_from(it.get()).unwrap_or(0));
-    let base =
-        if port == 0 || settings.tls_cluster.get() && tls_port != 0 { tls_port } else { port };
-    if base == 0 {
-        return Err(Error::invalid("--cluster-enabled", "a cluster needs a port or a tls-port"));
-    }
-    let port = match base.checked_add(PEER_PORT_OFFSET) {
-        _ if peer_port != 0 || has_free_port => peer_port,
-        Some(port) => port,
-        None => {
-            return Err(Error::invalid("--cluster-port", "it is needed with a port above 55535"));
-        }
-    };
-    let advise = |error: Error| Error::new(error.kind(), "--cluster-port", error.to_string());
-    let addresses = addresses(settings, port, &[]).map_err(advise)?;
-    addresses.into_iter().map(|at| listen(settings, at).map_err(advise)).collect()
+pub fn listen_beside(settings: &Settings, port: u16) -> Result<Vec<TcpListener>> {
+    addresses(settings, port, &[])?.into_iter().map(|at| listen(settings, at)).collect()
 }
 
 fn backlog(settings: &Settings) -> i32 {

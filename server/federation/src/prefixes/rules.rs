@@ -7,9 +7,10 @@ use arc_swap::ArcSwap;
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::seams::RulesVersion;
 use ferrokit_server_core::configuration::settings::Settings;
-use ferrokit_server_core::configuration::settings::policies::Policy;
-use ferrokit_server_core::configuration::settings::prefixes::{DEFAULT_TENANT, PrefixMap};
 
+use crate::parameters::FederationSettings;
+use crate::parameters::policies::Policy;
+use crate::parameters::prefixes::{DEFAULT_TENANT, PrefixMap};
 use crate::upstream::Upstream;
 
 /// `None` is this server.
@@ -111,7 +112,7 @@ impl Prefixes {
 /// An upstream with the same URL keeps its links and counters.
 fn upstreams(settings: &Settings, old: &Upstreams, workers: usize) -> Result<Upstreams, String> {
     let mut upstreams = Upstreams::new();
-    for url in &settings.federation_upstreams.get().all {
+    for url in &settings.federation().upstreams.get().all {
         let name = &url.name;
         if url.uses_tls
             && settings.tls_ca_cert_file.is_empty()
@@ -129,7 +130,7 @@ fn upstreams(settings: &Settings, old: &Upstreams, workers: usize) -> Result<Ups
 }
 
 fn routes(settings: &Settings, upstreams: &Upstreams) -> Result<BTreeMap<String, Rules>, String> {
-    let declared = settings.federation_routes.get();
+    let declared = settings.federation().routes.get();
     let mut tenants_by_upstream = BTreeMap::new();
     let mut by_tenant = BTreeMap::new();
     for (tenant, targets) in &declared.by_tenant {
@@ -158,7 +159,7 @@ fn add_policies(
     settings: &Settings,
     by_tenant: &mut BTreeMap<String, Rules>,
 ) -> Result<(), String> {
-    for (tenant, policies) in &settings.key_policies.get().by_tenant {
+    for (tenant, policies) in &settings.federation().key_policies.get().by_tenant {
         let rules = by_tenant.entry(tenant.clone()).or_default();
         // A prefix comes after the shorter ones that it begins with.
         for (prefix, policy) in policies.iter() {

@@ -19,10 +19,11 @@ use std::time::Duration;
 
 use ferrokit_protocol::Protocol;
 use ferrokit_server_core::configuration::settings::Settings;
-use ferrokit_server_core::configuration::settings::federation::UpstreamUrl;
 
 use self::health::Health;
 use self::pool::Pool;
+use crate::parameters::FederationSettings;
+use crate::parameters::upstreams::UpstreamUrl;
 
 pub(crate) use self::relay::{Forwarder, Progress};
 
@@ -63,10 +64,10 @@ pub struct Sender<'s> {
 
 impl Sender<'_> {
     fn pool_size(&self) -> usize {
-        self.settings.federation_pool_size.get_unsigned() as usize
+        self.settings.federation().pool_size.get_unsigned() as usize
     }
 
     fn time_limit(&self) -> Duration {
-        Duration::from_millis(self.settings.federation_timeout.get_unsigned())
+        Duration::from_millis(self.settings.federation().timeout.get_unsigned())
     }
 }

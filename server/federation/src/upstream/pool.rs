@@ -9,7 +9,6 @@ use std::time::Duration;
 use ferrokit_protocol::Protocol;
 use ferrokit_redis_client::{Connection, Login, Requests};
 use ferrokit_server_core::configuration::settings::Settings;
-use ferrokit_server_core::configuration::settings::federation::UpstreamUrl;
 use ferrokit_server_core::network::hops::Hops;
 use ferrokit_server_core::network::link::{Endpoint, GREETING_BYTES_MAX, connect};
 use ferrokit_server_core::system::lock;
@@ -18,6 +17,7 @@ use tokio::time::{Instant, timeout};
 
 use super::health::Fault;
 use super::{Sender, Upstream};
+use crate::parameters::upstreams::UpstreamUrl;
 
 /// An older link is closed at the next use of its pool.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(60);

@@ -7,6 +7,7 @@ use ferrokit_protocol::shown;
 use ferrokit_redis::streams::BatchLimits;
 use ferrokit_redis::{ClientId, Db, Refusal, Tally};
 use ferrokit_server_core::system::pool::Stop;
+use ferrokit_server_federation::parameters::FederationSettings;
 use ferrokit_server_federation::prefixes::Limited;
 use ferrokit_server_replication::state::replicas::Quorum;
 use ferrokit_server_replication::state::stream::changes_of;
@@ -79,7 +80,9 @@ impl Assignment {
         let earlier = self.status.set_error(&self.source, error.map(str::to_owned));
         match error {
             _ if earlier.as_deref() == error => {}
-            Some(_) if self.services.settings.key_policies.get().redacts_pipelines() => {
+            Some(_)
+                if self.services.settings.federation().key_policies.get().redacts_pipelines() =>
+            {
                 tracing::warn!(pipeline, "a pipeline is stalled; PIPELINE.INFO tells why");
             }
             Some(error) => tracing::warn!(pipeline, error, "a pipeline is stalled"),

@@ -31,13 +31,14 @@ use std::sync::{Arc, Mutex};
 use ferrokit_engine::Error;
 use ferrokit_redis::{Db, Refusal, Result};
 use ferrokit_server_core::configuration::settings::Settings;
-use ferrokit_server_core::configuration::settings::checks::Check;
-use ferrokit_server_core::configuration::settings::value::Problem;
+
 use ferrokit_server_core::system::lock;
 use ferrokit_sinks::Declaration;
 
 use self::catalog::Catalog;
 use self::status::Status;
+use crate::parameters::PipelineSettings;
+use crate::parameters::parse_sinks;
 
 /// What the commands and the tasks of pipelines share. No lock is held with another.
 #[derive(Default)]
@@ -53,7 +54,7 @@ impl Pipelines {
     /// # Errors
     /// `InvalidArgument` if a sink names a file that is missing or wrong.
     pub(crate) fn new(settings: &Settings) -> ferrokit_engine::Result<Self> {
-        let sinks = parse_sinks(&settings.pipeline_sinks.get().0)
+        let sinks = parse_sinks(&settings.pipeline().sinks.get().0)
             .map_err(|why| Error::invalid("pipeline-sinks", why))?;
         for sink in &sinks {
             let faulty = |why| Error::invalid("pipeline-sinks", format!("{}: {why}", sink.name()));
@@ -95,22 +96,4 @@ impl Pipelines {
 /// A refusal with the code `ERR`.
 pub(crate) fn mistake(text: impl std::fmt::Display) -> Refusal {
     Refusal::Text(format!("ERR {text}").into())
-}
-
-inventory::submit!(Check {
-    parameter: "pipeline-sinks",
-    check: |words| parse_sinks(words).map(drop)
-});
-
-fn parse_sinks(words: &[impl AsRef<str>]) -> std::result::Result<Vec<Declaration>, Problem> {
-    let mut sinks: Vec<Declaration> = Vec::new();
-    for (number, word) in (1..).zip(words) {
-        let sink: Declaration =
-            word.as_ref().parse().map_err(|error| format!("sink {number}: {error}"))?;
-        if sinks.iter().any(|earlier| earlier.name() == sink.name()) {
-            return Err(format!("the sink {} is declared twice", sink.name()).into());
-        }
-        sinks.push(sink);
-    }
-    Ok(sinks)
 }

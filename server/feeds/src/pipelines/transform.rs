@@ -10,11 +10,14 @@ use ferrokit_lua::{
 use ferrokit_protocol::{Arguments, ParseLimits, Parsed, parse_within, shown};
 use ferrokit_redis::Refusal;
 use ferrokit_redis::streams::StreamEntry;
+use ferrokit_server_core::commands::redaction::REDACTED;
 use ferrokit_server_core::configuration::REDIS_VERSION;
 use ferrokit_server_core::configuration::settings::Settings;
-use ferrokit_server_core::configuration::settings::policies::REDACTED;
 use ferrokit_server_core::scripts::{self, Library, Scripts, refusal, wasm};
 use ferrokit_server_core::system::rounds::next_round;
+use ferrokit_server_federation::parameters::FederationSettings;
+
+use crate::parameters::PipelineSettings;
 
 /// The memory of the interpreter bounds its answer.
 const ANSWER_LIMITS: ParseLimits = ParseLimits {
@@ -156,7 +159,7 @@ fn chunk(code: &[u8]) -> Chunk<'_> {
 }
 
 fn memory_limit(settings: &Settings) -> usize {
-    settings.pipeline_lua_max_memory.get() as usize
+    settings.pipeline().lua_max_memory.get() as usize
 }
 
 fn new_interpreter(memory_bytes_max: usize) -> Result<Interpreter, Refusal> {
@@ -197,7 +200,7 @@ struct Confinement<'c> {
 
 impl<'c> Confinement<'c> {
     fn new(settings: &'c Settings, clock: &'c dyn Clock) -> Self {
-        let time_max = Duration::from_millis(settings.pipeline_lua_time_limit.get_unsigned());
+        let time_max = Duration::from_millis(settings.pipeline().lua_time_limit.get_unsigned());
         Self { settings, clock, deadline: clock.monotonic() + time_max }
     }
 }
@@ -212,7 +215,7 @@ impl Host for Confinement<'_> {
     }
 
     fn log(&mut self, level: LogLevel, message: String) -> Result<(), Stop> {
-        let redacts = self.settings.key_policies.get().redacts_pipelines();
+        let redacts = self.settings.federation().key_policies.get().redacts_pipelines();
         scripts::log(level, if redacts { REDACTED } else { &message });
         Ok(())
     }

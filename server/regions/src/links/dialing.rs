@@ -5,11 +5,12 @@ use std::io::{Error, ErrorKind, Result};
 use ferrokit_redis_client::{Connection, Decoder, Fault, Login, Requests};
 use ferrokit_regions::Stream;
 use ferrokit_server_core::clients::address::Address;
-use ferrokit_server_core::configuration::settings::regions::parse_address;
+use ferrokit_server_core::configuration::settings::primary::parse_address;
 use ferrokit_server_core::network::tls;
 use tokio::net::TcpStream;
 
 use super::RegionServices;
+use crate::parameters::RegionSettings;
 
 const LINE_BYTES_MAX: usize = 4096;
 /// A longer answer is cut off.
@@ -28,7 +29,7 @@ pub(super) async fn dial(services: &RegionServices, address: &str) -> Result<Box
         false => Box::new(socket),
     };
     let mut connection = Connection { stream, decoder: Decoder::new(LINE_BYTES_MAX) };
-    let login = Login::new(&settings.region_user.get(), &settings.region_password.get());
+    let login = Login::new(&settings.region().user.get(), &settings.region().password.get());
     if login != Login::default() {
         ask(&mut connection, &login.words()).await?;
     }

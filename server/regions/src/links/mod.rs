@@ -30,6 +30,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use self::site::OwnSite;
+use crate::parameters::RegionSettings;
 use crate::state::options::{self, OPERATION};
 use crate::state::{OpenRegion, Regions};
 
@@ -47,7 +48,12 @@ pub(crate) fn prepare(services: &RegionServices, store: &Store) -> Result<()> {
     let settings = &services.settings;
     if ferrokit_engines::is_read_only(&**store.own_engine()) {
         let why = "an engine that is opened read-only cannot be a region";
-        return settings.region.is_empty().then_some(()).ok_or(Error::invalid(OPERATION, why));
+        return settings
+            .region()
+            .name
+            .is_empty()
+            .then_some(())
+            .ok_or(Error::invalid(OPERATION, why));
     }
     let options = host.wait(options::resolve(settings, store))?;
     // A member of a cluster opens its region too late to refuse the start.

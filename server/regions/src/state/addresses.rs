@@ -12,6 +12,7 @@ use ferrokit_slots::wire::Server;
 use ferrokit_slots::{View, join_address};
 
 use super::Regions;
+use crate::parameters::RegionSettings;
 
 impl Regions {
     /// Notes this server's end of a link. The first address that other machines can reach stays.
@@ -26,8 +27,8 @@ impl Regions {
 
     /// This server's address outside a cluster. It is empty until a link has shown it.
     pub fn own_address(&self, settings: &Settings) -> String {
-        if !settings.region_announce.is_empty() {
-            return settings.region_announce.to_text();
+        if !settings.region().announce.is_empty() {
+            return settings.region().announce.to_text();
         }
         let port = port_of(settings, settings.port.get() as u32, settings.tls_port.get() as u32);
         let ip = listening_ip(settings, *lock(&self.own_ip));

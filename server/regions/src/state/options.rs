@@ -7,18 +7,20 @@ use ferrokit_redis::Store;
 use ferrokit_regions::{Options, Scope, Tuning};
 use ferrokit_server_core::configuration::settings::Settings;
 
+use crate::parameters::RegionSettings;
+
 pub(crate) const OPERATION: &str = "--region";
 /// The value of `region` that makes a store a plain one again.
 const PLAIN: &str = "no";
 
 /// The name that the parameters give.
 pub(crate) fn configured_name(settings: &Settings) -> Option<String> {
-    Some(settings.region.to_text()).filter(|name| !name.is_empty() && name != PLAIN)
+    Some(settings.region().name.to_text()).filter(|name| !name.is_empty() && name != PLAIN)
 }
 
 /// Whether a primary is to delete its store's record.
 pub(crate) fn wants_plain_store(settings: &Settings) -> bool {
-    settings.region.to_text() == PLAIN
+    settings.region().name.to_text() == PLAIN
 }
 
 /// The region of a server in any role.
@@ -29,9 +31,9 @@ pub(crate) async fn name_of(settings: &Settings, store: &Store) -> Option<String
 
 /// Refuses parameters that would have no effect.
 pub(crate) fn check_parameters(settings: &Settings) -> Result<()> {
-    let databases = settings.region_databases.get();
-    let has_scope = !databases.0.is_empty() || !settings.region_prefixes.get().0.is_empty();
-    if has_scope && settings.region.is_empty() {
+    let databases = settings.region().databases.get();
+    let has_scope = !databases.0.is_empty() || !settings.region().prefixes.get().0.is_empty();
+    if has_scope && settings.region().name.is_empty() {
         let why = "region-databases and region-prefixes need the name of the region";
         return Err(Error::invalid(OPERATION, why));
     }
@@ -46,7 +48,8 @@ pub(crate) fn check_parameters(settings: &Settings) -> Result<()> {
 /// The region that a primary of this store opens. Without the parameter, the record decides.
 pub(crate) async fn resolve(settings: &Settings, store: &Store) -> Result<Option<Options>> {
     // A plain server must start on a damaged store too.
-    let is_plain = settings.region.is_empty() && !store.has_region_record().await.unwrap_or(false);
+    let is_plain =
+        settings.region().name.is_empty() && !store.has_region_record().await.unwrap_or(false);
     if is_plain || wants_plain_store(settings) {
         return Ok(None);
     }
@@ -62,7 +65,8 @@ pub(crate) async fn resolve(settings: &Settings, store: &Store) -> Result<Option
         );
         return Err(Error::invalid(OPERATION, why));
     }
-    let scope = Scope::new(&settings.region_databases.get().0, &settings.region_prefixes.get().0);
+    let scope =
+        Scope::new(&settings.region().databases.get().0, &settings.region().prefixes.get().0);
     Ok(Some(Options { name, scope, tuning }))
 }
 
@@ -78,9 +82,9 @@ pub async fn drop_restored_record(store: &Store) -> ferrokit_redis::Result<()> {
 
 pub(super) fn tuning(settings: &Settings) -> Tuning {
     Tuning {
-        compresses: settings.region_compression.get(),
-        log_bytes_max: settings.region_log_size.get(),
-        settle_time: Duration::from_millis(settings.region_settle_time.get_unsigned()),
-        max_clock_skew: Duration::from_millis(settings.region_max_clock_skew.get_unsigned()),
+        compresses: settings.region().compression.get(),
+        log_bytes_max: settings.region().log_size.get(),
+        settle_time: Duration::from_millis(settings.region().settle_time.get_unsigned()),
+        max_clock_skew: Duration::from_millis(settings.region().max_clock_skew.get_unsigned()),
     }
 }

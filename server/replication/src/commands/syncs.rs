@@ -6,8 +6,8 @@ use ferrokit_module::Outcome;
 use ferrokit_protocol::{SlotSet, shown};
 use ferrokit_redis::Refusal;
 use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::configuration::settings::primary::parse_address;
 use ferrokit_server_core::configuration::settings::primary::parse_host;
-use ferrokit_server_core::configuration::settings::regions::parse_address;
 use ferrokit_server_core::system::lock;
 
 use crate::links::{self, ReplicationServices};

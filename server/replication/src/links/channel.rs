@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use ferrokit_server_core::configuration::settings::choices::Compressing;
-
 use super::fault::Result;
 use super::link::{Link, TICK};
+use crate::parameters::Compressing;
+use crate::parameters::ReplicationSettings;
 use crate::state::framing::{Deframer, Framer};
 use crate::state::message::{FROM_PRIMARY_BYTES_MAX, FromReplica};
 
@@ -25,7 +25,7 @@ impl<'l> Channel<'l> {
     }
 
     pub(super) fn wants_compression(&self, round_trip: Duration) -> bool {
-        match self.link.services.settings.repl_compression.get() {
+        match self.link.services.settings.replication().repl_compression.get() {
             Compressing::Auto => round_trip >= FAR,
             Compressing::Yes => true,
             Compressing::No => false,

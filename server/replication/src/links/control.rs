@@ -12,6 +12,7 @@ use super::handshake::{self, Answer};
 use super::link::Link;
 use super::seeding::LogHold;
 use super::{ReplicationServices, from_ferrokit, from_redis, incumbent, promotion, starting};
+use crate::parameters::ReplicationSettings;
 use crate::state::command_streams::Extent;
 use crate::state::replicas::Replica;
 use crate::state::role::{Failover, Order, Phase};
@@ -177,7 +178,7 @@ fn wait_for_room(services: &ReplicationServices, order: &Order, free_before: u64
     let deadline = services.monotonic() + RETRY_WITHOUT_ROOM_AFTER;
     let promising = free_before.saturating_add(free_before / 4 + (1 << 20));
     while !role.is_outdated(order)
-        && !services.settings.replica_drop_data_first.get()
+        && !services.settings.replication().replica_drop_data_first.get()
         && free_bytes(services) < promising
         && services.monotonic() < deadline
     {

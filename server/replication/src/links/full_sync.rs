@@ -7,6 +7,7 @@ use ferrokit_server_core::scripts;
 
 use super::fault::{Fault, Result};
 use super::{ReplicationServices, tenants};
+use crate::parameters::ReplicationSettings;
 use crate::state::records::{
     Dataset, Id, PRIMARY_KEY, Progress, REPAIRED_KEY, Record, Renounced, SYNCING_KEY, UNLOGGED_KEY,
 };
@@ -59,7 +60,7 @@ impl FullSync<'_> {
     async fn keeps_old_data(&self) -> Result<bool> {
         let replication = &self.services.replication;
         let settings = &self.services.settings;
-        if settings.replica_drop_data_first.get() || replication.role.is_loading() {
+        if settings.replication().replica_drop_data_first.get() || replication.role.is_loading() {
             return Ok(false);
         }
         Ok(self.own.credentials.keys > 0 || !rdb::is_empty(self.services.store()).await?)

@@ -5,11 +5,13 @@ use std::io::Read;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ferrokit_server_core::configuration::settings::regions::parse_address;
+use ferrokit_redis_client::Login;
+use ferrokit_server_core::configuration::settings::primary::parse_address;
 
 use super::fault::{Fault, Result};
 use super::incumbent;
 use super::link::Link;
+use crate::parameters::ReplicationSettings;
 use crate::state::message::{CAPABILITY, GREETING, TENANTS_CAPABILITY};
 use crate::state::records::{Id, Progress, RedisPosition};
 use crate::state::succession::{Incumbent, RedisSource, Source};
@@ -99,15 +101,12 @@ fn refused(command: &str, answer: &str) -> Fault {
 
 fn log_in(link: &mut Link<'_>) -> Result<()> {
     let settings = &link.services.settings;
-    let password = settings.masterauth.get();
-    let user = settings.masteruser.get();
+    let password = settings.replication().masterauth.get();
+    let user = settings.replication().masteruser.get();
     if password.is_empty() {
         return Ok(());
     }
-    match user.is_empty() {
-        true => link.send_command(&[b"AUTH", &password])?,
-        false => link.send_command(&[b"AUTH", &user, &password])?,
-    }
+    link.send_command(&Login::new(&user, &password).words())?;
     let answer = link.read_line()?;
     if answer.starts_with('+') { Ok(()) } else { Err(refused("AUTH", &answer)) }
 }
@@ -118,9 +117,10 @@ fn introduce(link: &mut Link<'_>) -> Result<Duration> {
     let services = link.services;
     let settings = &services.settings;
     let own_port = if settings.tls_replication.get() { &settings.tls_port } else { &settings.port };
-    let ports = [settings.replica_announce_port.get(), own_port.get(), settings.port.get()];
+    let ports =
+        [settings.replication().replica_announce_port.get(), own_port.get(), settings.port.get()];
     let port = ports.into_iter().find(|port| *port != 0).unwrap_or(0).to_string();
-    let host = settings.replica_announce_ip.to_text();
+    let host = settings.replication().replica_announce_ip.to_text();
     let takes_tenants = link.services.replication.hooks.takes_tenants.load(Ordering::Relaxed);
     let capabilities = ["eof", "psync2", CAPABILITY]
         .into_iter()
@@ -146,11 +146,8 @@ fn introduce(link: &mut Link<'_>) -> Result<Duration> {
 fn exchange_region_addresses(link: &mut Link<'_>) -> Result<()> {
     let services = link.services;
     let settings = &services.settings;
-    let is_of_region = !settings.region.is_empty() || !settings.region_announce.is_empty();
-    if !is_of_region || services.router.is_some() {
-        return Ok(());
-    }
-    let Some(region) = services.replication.hooks.region() else { return Ok(()) };
+    let region = services.replication.hooks.region().filter(|it| it.is_configured(settings));
+    let Some(region) = region.filter(|_| services.router.is_none()) else { return Ok(()) };
     let own = region.address(settings, &link.client.local);
     let answer = ask(link, &["REPLCONF", "region-address", &own])?;
     let theirs = answer.as_bytes().strip_prefix(b"+").and_then(parse_address);

@@ -21,6 +21,7 @@ use rustls::{ClientConnection, StreamOwned};
 
 use super::ReplicationServices;
 use super::bell::Bell;
+use crate::parameters::ReplicationSettings;
 use crate::state::role::Order;
 
 /// How often a wait looks whether it should end.
@@ -218,7 +219,7 @@ impl<'l> Link<'l> {
 
     fn check_silence(&self, since: Duration) -> io::Result<()> {
         let silence = self.services.monotonic().saturating_sub(since);
-        if silence.as_secs() >= self.services.settings.repl_timeout.get_unsigned() {
+        if silence.as_secs() >= self.services.settings.replication().repl_timeout.get_unsigned() {
             return Err(io::Error::other("the primary has been silent for repl-timeout"));
         }
         Ok(())

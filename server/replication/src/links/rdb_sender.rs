@@ -25,6 +25,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::ReplicationServices;
 use super::fault::{self, Fault};
+use crate::parameters::ReplicationSettings;
 use crate::state::hooks::{FileExtent, ShardSlots};
 use crate::state::replicas::Introduction;
 
@@ -84,7 +85,7 @@ async fn write(
     if client.ending() != Ending::Open {
         return Err(Fault::passing("the connection was killed"));
     }
-    let patience = Duration::from_secs(services.settings.repl_timeout.get_unsigned());
+    let patience = Duration::from_secs(services.settings.replication().repl_timeout.get_unsigned());
     let written = tokio::time::timeout(patience, transport.write_all(bytes)).await;
     Ok(written.map_err(|_| Fault::passing("it has taken nothing for repl-timeout"))??)
 }

@@ -17,6 +17,7 @@ use super::fault::{Fault, Result};
 use super::outlet::Outlet;
 use super::watch::watch;
 use super::{ReplicationServices, checkpoint_sender, rdb_sender, starting, sweep, to_redis};
+use crate::parameters::ReplicationSettings;
 use crate::state::framing::Deframer;
 use crate::state::message::{FROM_REPLICA_BYTES_MAX, FromPrimary, FromReplica, Identity, Request};
 use crate::state::records::{self, Dataset, Id, OwnStream, Position, Progress};
@@ -224,7 +225,7 @@ async fn resume(
     asked: Position,
 ) -> Result<Option<Box<dyn DeltaFeed>>> {
     let offset = ChangePosition(asked.offset);
-    let limit = outlet.services.settings.repl_log_limit.get();
+    let limit = outlet.services.settings.replication().repl_log_limit.get();
     let feed_from = async |offset: u64| {
         let feed = changes.subscribe_deltas(Some(ChangePosition(offset))).await;
         feed.ok().filter(|_| changes.position().0.saturating_sub(offset) <= limit)

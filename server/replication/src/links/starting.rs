@@ -12,6 +12,7 @@ use ferrokit_engine::Durability;
 
 use super::ReplicationServices;
 use super::fault::{Fault, Result};
+use crate::parameters::ReplicationSettings;
 use crate::state::credentials::Credentials;
 use crate::state::records::{self, Position, Progress, ReplicaCount};
 use crate::state::recovery::expected_replicas;
@@ -28,7 +29,7 @@ pub(super) fn await_replicas(services: &ReplicationServices, order: &Order) {
     let settings = &services.settings;
     let store = services.store();
     let expected = host.wait(expected_replicas(store)).unwrap_or(0);
-    let patience = Duration::from_millis(settings.repl_startup_wait.get_unsigned());
+    let patience = Duration::from_millis(settings.replication().repl_startup_wait.get_unsigned());
     let deadline = services.monotonic() + patience;
     while followers(services) < expected && services.monotonic() < deadline {
         replication.role.wait_for_next(order, POLL_TIME);

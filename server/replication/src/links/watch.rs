@@ -11,6 +11,7 @@ use ferrokit_server_core::clients::pause::Paused;
 
 use super::ReplicationServices;
 use super::fault::Fault;
+use crate::parameters::ReplicationSettings;
 use crate::state::records::Id;
 use crate::state::replicas::Replica;
 use crate::state::stream::changes_of;
@@ -58,7 +59,7 @@ async fn rest(services: &ReplicationServices, replica: &Replica, sent: u64) {
 fn is_outrun_by_sweep(services: &ReplicationServices, sent: u64) -> bool {
     let unsent = services.replication.stream.offset(services.store()).saturating_sub(sent);
     let is_sweeping = |replica: &Arc<Replica>| replica.is_sweeping.load(Ordering::Relaxed);
-    unsent > services.settings.repl_log_limit.get() / 2
+    unsent > services.settings.replication().repl_log_limit.get() / 2
         && services.replication.replicas.all().iter().any(is_sweeping)
 }
 
@@ -91,10 +92,12 @@ fn reason_to_end(
         Ending::Cut => "the connection was killed",
         Ending::Finish if !replication.role.is_stopping() => "the connection was killed",
         _ if status.own.id != stream => "the data of this server are replaced",
-        _ if silence.as_secs() >= settings.repl_timeout.get_unsigned() => {
+        _ if silence.as_secs() >= settings.replication().repl_timeout.get_unsigned() => {
             "it has been silent for repl-timeout"
         }
-        _ if unsent > settings.repl_log_limit.get() => "it is more than repl-log-limit behind",
+        _ if unsent > settings.replication().repl_log_limit.get() => {
+            "it is more than repl-log-limit behind"
+        }
         _ if changes.is_crowded() && !status.kept_from.is_some_and(is_kept) && is_behind_most() => {
             "the engine has no room for the changes that it lacks"
         }

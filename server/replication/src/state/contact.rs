@@ -12,6 +12,7 @@ use ferrokit_storage::{Fs, OpenMode};
 
 use super::Replication;
 use super::records::{self, Contact, RedisPosition};
+use crate::parameters::ReplicationSettings;
 
 /// How often a connected replica renews the record.
 pub(crate) const RENEWAL_TIME: Duration = Duration::from_secs(60);
@@ -74,7 +75,7 @@ impl Replication {
     /// The priority that Sentinel is told. It never promotes a replica with 0.
     pub(crate) fn priority(&self) -> i64 {
         let contact = self.contact();
-        let configured = self.settings.replica_priority.get();
+        let configured = self.settings.replication().replica_priority.get();
         // The other replicas of a Redis would need a full sync, which they may be refused.
         let is_unwanted = contact.redis.is_some() && configured == DEFAULT_PRIORITY;
         if contact.is_current && !is_unwanted { configured } else { 0 }

@@ -93,6 +93,9 @@ pub trait RegionHooks: Send + Sync {
     /// The region of a server in any role.
     fn name(&self, server: &Services) -> Option<String>;
 
+    /// Whether the parameters name a region, or an address for it.
+    fn is_configured(&self, settings: &Settings) -> bool;
+
     /// Where other regions reach this server. `own_end` is its end of a link.
     fn address(&self, settings: &Settings, own_end: &Address) -> String;
 }

@@ -53,6 +53,7 @@ use self::reign::Reign;
 use self::replicas::{Introduction, Replicas};
 use self::role::{Phase, Role};
 use self::stream::Stream;
+use crate::parameters::ReplicationSettings;
 
 /// Why a replica of an earlier release is refused.
 pub(crate) const NEEDS_UPGRADE: &str =
@@ -178,7 +179,7 @@ impl ReplicaSet for Replication {
     }
 
     fn check_freshness(&self) -> Result<(), Refusal> {
-        let is_stale = !self.settings.replica_serve_stale_data.get()
+        let is_stale = !self.settings.replication().replica_serve_stale_data.get()
             && self.role.is_replica()
             && self.role.link().phase != Phase::Connected;
         if is_stale { Err(STALE) } else { Ok(()) }

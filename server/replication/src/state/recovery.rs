@@ -11,6 +11,7 @@ use super::records::{
 };
 use super::role::Order;
 use super::{Replication, repairs};
+use crate::parameters::ReplicationSettings;
 
 impl Replication {
     /// Takes up replication where the last run has left it. The engine has just been opened.
@@ -35,7 +36,7 @@ impl Replication {
             store.become_replica().await;
             return Ok(());
         }
-        if self.settings.repl_startup_wait.get() > 0
+        if self.settings.replication().repl_startup_wait.get() > 0
             && !self.contact().is_current
             && expected_replicas(store).await? > 0
         {

@@ -20,6 +20,7 @@ use ferrokit_server_core::system::lock;
 use super::records::{Id, Progress};
 use super::replicas::Seat;
 use super::succession::{Mandate, Objection};
+use crate::parameters::ReplicationSettings;
 
 const STOP_POLL_TIME: Duration = Duration::from_millis(50);
 
@@ -152,7 +153,7 @@ impl Role {
         pause: Arc<Pause>,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        let primary = settings.replicaof.get().0.clone();
+        let primary = settings.replication().replicaof.get().0.clone();
         flags.set_replica(primary.is_some());
         Self {
             state: Mutex::new(State {
@@ -255,7 +256,7 @@ impl Role {
         }
         // A cluster keeps the roles itself, and catching up is no role. CONFIG REWRITE must keep neither.
         if !self.settings.cluster_enabled.get() && !order.is_starting {
-            self.settings.replicaof.put(Arc::new(ReplicaOf(order.primary.clone())));
+            self.settings.replication().replicaof.put(Arc::new(ReplicaOf(order.primary.clone())));
         }
         state.link = LinkStatus {
             stream: state.link.stream,

@@ -17,6 +17,7 @@ use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::system::lock;
 
 use super::records::{self, Dataset, Id, OwnStream, Position, Promotion, Record, ReplicaCount};
+use crate::parameters::ReplicationSettings;
 
 /// How much of its primary's stream a replica keeps in memory.
 const TAIL_BYTES_MAX: usize = 8 << 20;
@@ -190,7 +191,7 @@ impl Stream {
         if is_used {
             active.used_at = now;
         }
-        let ttl_secs = settings.repl_backlog_ttl.get_unsigned();
+        let ttl_secs = settings.replication().repl_backlog_ttl.get_unsigned();
         if ttl_secs > 0 && now.saturating_sub(active.used_at).as_secs() > ttl_secs {
             tracing::info!("no replica has come within repl-backlog-ttl: its log is let go");
             records::save(store, &ReplicaCount(0), Durability::Os).await?;

@@ -16,7 +16,6 @@ use ferrokit_redis::{Refusal, Result};
 use ferrokit_server_cluster::state::Clustering;
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::all_shards::on_all_shards;
-use ferrokit_server_core::commands::builtin::help;
 use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::declaring::Commands;
 use ferrokit_server_core::commands::entry::Treatment;

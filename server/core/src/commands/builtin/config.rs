@@ -6,14 +6,13 @@ use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::Command;
 use ferrokit_redis::{Refusal, glob};
 
-use super::help;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::reconfigure;
 use crate::commands::tenancy::Scope;
 use crate::configuration::settings::change::{Change, Subsystem};
 use crate::configuration::settings::unsupported::Weight;
-use crate::configuration::settings::{Added, ROWS as PARAMETERS, Refused, Row, row, unsupported};
+use crate::configuration::settings::{Added, Audience, Refused, Row, row, rows, unsupported};
 
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("server", Categories::empty());
@@ -84,7 +83,7 @@ fn get(cx: &mut Context<'_>) -> Outcome {
         let is_meant = |found: &[(&[u8], Vec<u8>)], name: &str| {
             glob::matches(&pattern, name.as_bytes()) && is_new(found, name.as_bytes())
         };
-        for (row, name) in PARAMETERS.iter().flat_map(|row| row.names().map(move |it| (row, it))) {
+        for (row, name) in rows().flat_map(|row| row.names().map(move |it| (row, it))) {
             if is_meant(&found, name) {
                 found.push((name.as_bytes(), settings.show(row)));
             }
@@ -150,25 +149,13 @@ async fn set(cx: &mut Context<'_>) -> Outcome {
 
 /// The values of CONFIG SET that are passwords or names of users, or may be under a mistyped name.
 fn is_secret(args: Command<'_>, index: usize) -> bool {
-    let names = [
-        "requirepass",
-        "cluster-secret",
-        "federation-upstreams",
-        "masterauth",
-        "masteruser",
-        "primaryauth",
-        "primaryuser",
-        "region-password",
-        "region-user",
-        "tls-key-file-pass",
-        "tls-client-key-file-pass",
-    ];
     if index < 3 || index.is_multiple_of(2) {
         return false;
     }
     let name = args.at(index - 1);
-    let is_known = row(name).is_some() || unsupported::find(name).is_some();
-    !is_known || names.iter().any(|secret| name.eq_ignore_ascii_case(secret.as_bytes()))
+    let is_unknown =
+        || !unsupported::is_of_redis(name) || name.to_ascii_lowercase().ends_with(b"-pass");
+    row(name).map_or_else(is_unknown, |row| row.audience == Audience::Secret)
 }
 
 /// The parameter of that name, if the client may change it.

@@ -18,7 +18,7 @@ pub enum Change {
 
 impl Change {
     /// Whether CONFIG SET may change the value.
-    pub(crate) fn is_live(self) -> bool {
+    pub fn is_live(self) -> bool {
         !matches!(self, Self::AtStart | Self::AtStartOfModules)
     }
 
@@ -42,13 +42,14 @@ pub enum Subsystem {
     KeyEvents,
     Durability,
     Directory,
-    Cluster,
-    Region,
+    Router,
+    /// Only a feature acts on it.
+    Feature,
     DataLimit,
     Archive,
     StringLimit,
     EncodingLimits,
     LogLevel,
     Modules,
-    Prefixes,
+    Rules,
 }

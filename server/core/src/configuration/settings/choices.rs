@@ -6,6 +6,7 @@ use super::value::Alternatives;
 use crate::configuration::config::AppendFsync;
 
 /// Declares an enumeration with the names of its values.
+#[macro_export]
 macro_rules! alternatives {
     ($($(#[$attribute:meta])* $name:ident { $($(#[$note:meta])* $value:ident = $text:literal,)+ })+) => {
         $(
@@ -13,7 +14,7 @@ macro_rules! alternatives {
             #[derive(Debug, Clone, Copy, PartialEq, Eq)]
             pub enum $name { $($(#[$note])* $value,)+ }
 
-            impl Alternatives for $name {
+            impl $crate::configuration::settings::value::Alternatives for $name {
                 const ALL: &'static [Self] = &[$(Self::$value,)+];
                 const NAMES: &'static [&'static str] = &[$($text,)+];
             }
@@ -68,32 +69,6 @@ alternatives! {
         No = "no",
         Yes = "yes",
         Optional = "optional",
-    }
-    /// `repl-compression`.
-    Compressing {
-        Auto = "auto",
-        Yes = "yes",
-        No = "no",
-    }
-    /// `cluster-preferred-endpoint-type`.
-    EndpointType {
-        Ip = "ip",
-        Hostname = "hostname",
-        Unknown = "unknown-endpoint",
-    }
-    /// `ts-duplicate-policy`.
-    DuplicatePolicy {
-        Block = "block",
-        First = "first",
-        Last = "last",
-        Min = "min",
-        Max = "max",
-        Sum = "sum",
-    }
-    /// `ts-encoding`.
-    SampleEncoding {
-        Compressed = "compressed",
-        Uncompressed = "uncompressed",
     }
     /// `log-format`.
     LogFormat {

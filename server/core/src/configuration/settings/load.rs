@@ -146,7 +146,12 @@ impl<'s> Loader<'s> {
         for (variable, value) in variables {
             let Some(name) = variable.strip_prefix(VARIABLE_PREFIX) else { continue };
             let name = name.replace('_', "-");
-            let Some(row) = row(name.as_bytes()) else { continue };
+            let Some(row) = row(name.as_bytes()) else {
+                if unsupported::find_absent(name.as_bytes()).is_some() {
+                    self.line(&[name.into(), value.into()], &Origin::Environment)?;
+                }
+                continue;
+            };
             let words = super::words::of_value((row.value)(self.settings), value.as_bytes());
             self.assign(row, &words, &Origin::Environment)?;
         }
@@ -228,8 +233,12 @@ impl<'s> Loader<'s> {
         self.given.push(row.name);
         parameter.set(&all).map_err(|problem| {
             let said: Vec<_> = words.iter().map(|word| String::from_utf8_lossy(word)).collect();
-            let secrets = ["requirepass", "masterauth", "region-password", "federation-upstreams"];
-            let said = if secrets.contains(&row.name) { String::new() } else { said.join(" ") };
+
+            let said = if row.audience == super::Audience::Secret {
+                String::new()
+            } else {
+                said.join(" ")
+            };
             refused(format!("{} '{said}': {problem}", origin.of(row.name)))
         })
     }

@@ -1,23 +1,21 @@
-//! [`Settings`]: every parameter of the server, from one table.
+//! [`Settings`]: every parameter of the server, from tables.
 //!
-//! [`parameters`] has one row for each parameter: its name, type, default, how it changes, and a
+//! A table has one row for each parameter: its name, type, default, how it changes, and a
 //! line for the manual. The command line, the environment, configuration files, CONFIG GET, SET and
 //! REWRITE, the help and shell completion are all derived from these rows. So a parameter exists
 //! everywhere or nowhere.
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`parameters`] | the table of all parameters |
+//! | [`table`], `parameters` | how a feature declares its table; that of the core |
 //! | [`value`] | a value: read from words, shown, loaded without a lock |
 //! | [`list`] | values of several words |
 //! | [`choices`] | values that are one of a few names |
-//! | [`output_limits`], [`shutdown_flags`], [`paths`], [`primary`], [`redis_features`], [`regions`], [`studio`] | values with a syntax of their own |
-//! | [`prefixes`], [`federation`], [`policies`] | the routes and policies of key prefixes |
+//! | [`output_limits`], [`shutdown_flags`], [`paths`], [`primary`] | values with a syntax of their own |
 //! | [`user_lines`] | the lines that declare users |
 //! | [`unsupported`] | parameters of Redis that have no meaning here |
 //! | `stand_ins` | values and modules of Redis that a start takes with a warning |
 //! | `tenants` | the parameters that a tenant may see and set |
-//! | [`checks`] | values whose syntax only a feature knows |
 //! | [`change`] | how a value takes effect in a running server |
 //! | [`load`], [`rewrite`] | reading configuration, CONFIG REWRITE |
 //! | [`includes`], [`words`] | the formats of configuration files |
@@ -26,36 +24,22 @@
 //! Lock order: the lock of the settings, then whatever [`Change::Applied`] takes.
 
 pub mod change;
-pub mod checks;
 pub mod choices;
-pub mod cluster;
-pub mod federation;
-mod filters;
 mod includes;
 pub mod list;
 pub(crate) mod load;
 pub mod output_limits;
 mod parameters;
 pub mod paths;
-pub mod policies;
-pub mod prefixes;
 pub mod primary;
-pub mod redis_features;
-#[cfg(test)]
-mod reference;
-pub mod regions;
 pub(crate) mod rewrite;
-mod search;
 pub mod shutdown_flags;
-mod sinks;
-pub mod slot_metrics;
 mod stand_ins;
-mod studio;
+pub mod table;
 mod tenants;
-mod timeseries;
 pub(crate) mod traces;
-pub(crate) mod units;
-pub(crate) mod unsupported;
+pub mod units;
+pub mod unsupported;
 pub(crate) mod user_lines;
 pub mod value;
 pub(crate) mod words;
@@ -73,25 +57,38 @@ use self::list::SavePoints;
 use self::user_lines::UserLines;
 use self::value::{ParameterValue, Problem};
 
-pub use parameters::{ROWS, Values};
+pub use parameters::Values;
 pub(crate) use rewrite::Added;
+pub use table::rows;
 
 /// A parameter.
 pub struct Row {
     /// The name, which is Redis' name if Redis has the parameter.
     pub name: &'static str,
     /// Other names for it.
-    pub(crate) aliases: &'static [&'static str],
+    pub aliases: &'static [&'static str],
     /// A description in one line.
-    pub(crate) doc: &'static str,
+    pub doc: &'static str,
+    pub audience: Audience,
     pub change: Change,
     /// The parameter's value within the settings.
     pub value: fn(&Settings) -> &dyn ParameterValue,
 }
 
+/// Who may know a value.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Audience {
+    /// No log and no error shows it.
+    Secret,
+    Operators,
+    SeenByTenants,
+    /// Each tenant may have its own.
+    SetByTenants,
+}
+
 impl Row {
     /// All its names.
-    pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
+    pub fn names(&self) -> impl Iterator<Item = &'static str> {
         std::iter::once(self.name).chain(self.aliases.iter().copied())
     }
 
@@ -103,13 +100,14 @@ impl Row {
 
 /// The parameter of that name, in any case.
 pub(crate) fn row(name: &[u8]) -> Option<&'static Row> {
-    ROWS.iter().find(|row| row.names().any(|known| name.eq_ignore_ascii_case(known.as_bytes())))
+    rows().find(|row| row.names().any(|known| name.eq_ignore_ascii_case(known.as_bytes())))
 }
 
 /// The values of all parameters. They are read without a lock, and changed one change at a time.
 #[derive(Default)]
 pub struct Settings {
     values: Values,
+    of_features: table::FeatureValues,
     pub(crate) user_lines: UserLines,
     changing: Mutex<()>,
     rewriting: tokio::sync::Mutex<()>,
@@ -223,7 +221,7 @@ impl Settings {
 
     /// Names and values of all parameters.
     pub fn all(&self) -> Vec<(&'static str, Vec<u8>)> {
-        ROWS.iter().map(|row| (row.name, self.show(row))).collect()
+        rows().map(|row| (row.name, self.show(row))).collect()
     }
 
     /// The file that the parameters were read from.

@@ -49,7 +49,7 @@ pub(crate) struct SoftLimit {
 
 /// The limits of a class. 0 bytes means no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ClassLimit {
+pub struct ClassLimit {
     hard_bytes: usize,
     soft: SoftLimit,
 }

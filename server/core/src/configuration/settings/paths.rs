@@ -41,7 +41,7 @@ pub(super) fn check_name_in_directory(name: &[u8]) -> Result<(), Problem> {
     check_file_name(name).map_err(|_| "argument must be a name in UTF-8, and no path".into())
 }
 
-pub(super) fn check_socket_address(address: &[u8]) -> Result<(), Problem> {
+pub fn check_socket_address(address: &[u8]) -> Result<(), Problem> {
     let is_address = address.is_empty()
         || std::str::from_utf8(address)
             .is_ok_and(|address| address.parse::<std::net::SocketAddr>().is_ok());

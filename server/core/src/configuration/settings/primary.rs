@@ -58,3 +58,10 @@ impl ListValue for ReplicaOf {
         self.0.as_ref().map_or_else(String::new, |it| format!("{} {}", it.host, it.port))
     }
 }
+
+/// Parses `host:port`, where the host may stand in brackets.
+pub fn parse_address(address: &[u8]) -> Option<Primary> {
+    let (host, port) = str::from_utf8(address).ok()?.rsplit_once(':')?;
+    let host = host.trim_matches(['[', ']']);
+    Primary::parse(host.as_bytes(), port.as_bytes()).ok().filter(|it| it.port != 0)
+}

@@ -4,68 +4,21 @@ use std::collections::BTreeMap;
 
 use super::change::{Change, Subsystem};
 use super::value::Problem;
-use super::{ROWS, Row, Settings, words};
-
-/// Beside the limits of encodings, a tenant may set the parameters whose names begin so.
-const SETTABLE: &[&str] = &[
-    "bf-",
-    "busy-reply-threshold",
-    "cf-",
-    "commandlog-",
-    "graph-resultset-size",
-    "graph-timeout-default",
-    "latency-",
-    "lfu-",
-    "maxmemory-policy",
-    "maxmemory-samples",
-    "notify-keyspace-events",
-    "search-default-",
-    "search-on-timeout",
-    "search-profile-layout",
-    "slowlog-",
-    "ts-",
-];
-
-/// It may also see these.
-const VISIBLE: &[&str] = &[
-    "appendfsync",
-    "appendonly",
-    "client-output-buffer-limit",
-    "client-query-buffer-limit",
-    "cluster-enabled",
-    "cluster-require-full-coverage",
-    "databases",
-    "graph-cache-size",
-    "graph-query-mem-capacity",
-    "graph-timeout-max",
-    "maxclients",
-    "maxmemory",
-    "proto-max-bulk-len",
-    "save",
-    "tcp-keepalive",
-    "tenant-lua-max-memory",
-    "timeout",
-    "tracking-table-max-keys",
-];
+use super::{Audience, Row, Settings, rows, words};
 
 /// No quota covers the memory of a tenant's values and logs, so they have fixed bounds.
 const VALUE_BYTES_MAX: usize = 1024;
 const LOG_ENTRIES_MAX: i64 = 1024;
 
 impl Row {
-    fn is_settable_by_tenants(&self) -> bool {
-        self.change == Change::Applied(Subsystem::EncodingLimits)
-            || SETTABLE.iter().any(|start| self.name.starts_with(start))
-    }
-
     pub(crate) fn is_visible_to_tenants(&self) -> bool {
-        self.is_settable_by_tenants() || VISIBLE.contains(&self.name)
+        self.audience >= Audience::SeenByTenants
     }
 
     /// Whether a tenant may give the parameter this value.
     pub(crate) fn check_for_tenant(&self, value: &[u8]) -> Result<(), Problem> {
         let number = ferrokit_protocol::parse_integer(value);
-        if !self.is_settable_by_tenants() {
+        if self.audience != Audience::SetByTenants {
             Err("it belongs to the server, not to a tenant".into())
         } else if value.len() > VALUE_BYTES_MAX {
             Err(format!("a tenant's value has at most {VALUE_BYTES_MAX} bytes").into())
@@ -81,7 +34,7 @@ impl Settings {
     /// Takes the values of `own`, and for all other parameters those of `server`. It applies none.
     pub(crate) fn inherit(&self, server: &Self, own: &BTreeMap<String, String>) {
         // These name other tenants, and are read only from the settings of the server.
-        for row in ROWS.iter().filter(|row| row.change != Change::Applied(Subsystem::Prefixes)) {
+        for row in rows().filter(|row| row.change != Change::Applied(Subsystem::Rules)) {
             let value = own.get(row.name).map_or_else(|| server.show(row), |it| it.clone().into());
             if value != self.show(row)
                 && let Err(problem) = self.assign(row, &words::of_value((row.value)(self), &value))

@@ -14,7 +14,7 @@ const BYTES: Units = Units(&[
 ]);
 
 /// Parses `10`, `2k` (thousands) or `1mb` (powers of two), in any case. An empty text is 0.
-pub(crate) fn memory_bytes(text: &[u8]) -> Option<u64> {
+pub fn memory_bytes(text: &[u8]) -> Option<u64> {
     if text.is_empty() {
         return Some(0);
     }

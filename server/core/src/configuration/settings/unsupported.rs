@@ -4,7 +4,7 @@
 
 /// What is lost if a parameter is ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Weight {
+pub enum Weight {
     /// It only tunes the internals of Redis. Any value is accepted, and named in a warning.
     Tuning,
     /// Clients could tell. A start only warns, but CONFIG SET refuses.
@@ -14,16 +14,16 @@ pub(crate) enum Weight {
 }
 
 /// Parameters that are unsupported for the same reason.
-pub(crate) struct Unsupported {
+pub struct Unsupported {
     /// The names. Where CONFIG GET shows a value, it follows the name.
-    names: &'static [&'static str],
-    pub(crate) weight: Weight,
+    pub names: &'static [&'static str],
+    pub weight: Weight,
     pub why: &'static str,
 }
 
 impl Unsupported {
     /// The names, without their values.
-    pub(super) fn names(&self) -> impl Iterator<Item = &'static str> {
+    pub fn names(&self) -> impl Iterator<Item = &'static str> {
         self.names.iter().copied().map(name_of)
     }
 
@@ -46,7 +46,26 @@ fn name_of(named: &'static str) -> &'static str {
 /// Finds a parameter by its name, in any case.
 pub(crate) fn find(name: &[u8]) -> Option<&'static Unsupported> {
     let is_it = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
-    UNSUPPORTED.iter().find(|unsupported| unsupported.names().any(is_it))
+    UNSUPPORTED
+        .iter()
+        .find(|unsupported| unsupported.names().any(is_it))
+        .or_else(|| find_absent(name))
+}
+
+pub(crate) fn is_of_redis(name: &[u8]) -> bool {
+    find(name).is_some() && find_absent(name).is_none()
+}
+
+/// The parameters of features that a program lacks, by how their names begin. The program
+/// [submits](super::table::submit) these.
+pub struct Absent(pub Unsupported);
+
+inventory::collect!(Absent);
+
+pub(crate) fn find_absent(name: &[u8]) -> Option<&'static Unsupported> {
+    let name = name.to_ascii_lowercase();
+    let mut all = inventory::iter::<Absent>().map(|absent| &absent.0);
+    all.find(|absent| absent.names().any(|start| name.starts_with(start.as_bytes())))
 }
 
 /// The names and values that CONFIG GET shows.
@@ -62,7 +81,7 @@ pub(crate) fn shown_value(name: &[u8]) -> Option<&'static str> {
     shown().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes())).map(|(_, value)| value)
 }
 
-pub(super) static UNSUPPORTED: &[Unsupported] = &[
+pub static UNSUPPORTED: &[Unsupported] = &[
     Unsupported {
         names: &[
             "rdbcompression yes",

@@ -41,7 +41,7 @@ pub trait ParameterValue: Send + Sync {
 }
 
 /// Implemented by each type of value; [`ParameterValue`] follows from it.
-pub(crate) trait TypedValue: Send + Sync {
+pub trait TypedValue: Send + Sync {
     type Value;
     const IS_LIST: bool = false;
     const IS_CONSTANT: bool = false;
@@ -372,7 +372,7 @@ impl Text {
         Self::checked(value, hint, |_| Ok(()))
     }
 
-    pub(super) fn checked(
+    pub fn checked(
         value: &str,
         hint: &'static str,
         check: fn(&[u8]) -> Result<(), Problem>,
@@ -381,7 +381,7 @@ impl Text {
     }
 
     /// Text that must be UTF-8.
-    pub(super) fn utf8(value: &str, hint: &'static str) -> Self {
+    pub fn utf8(value: &str, hint: &'static str) -> Self {
         Self::checked(value, hint, |bytes| match std::str::from_utf8(bytes) {
             Ok(_) => Ok(()),
             Err(_) => Err("argument must be UTF-8".into()),

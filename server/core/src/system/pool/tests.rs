@@ -85,8 +85,11 @@ impl Timer for Pauses {
 #[test]
 fn the_pause_between_attempts_doubles_up_to_its_limit() {
     let pauses = Arc::new(Pauses::default());
-    let clock = Arc::new(ferrokit_storage::sim::SimClock::default());
-    let env = Env { timer: Arc::clone(&pauses) as _, clock, ..Env::system() };
+
+    let env = Env {
+        timer: Arc::clone(&pauses) as _,
+        ..ferrokit_storage::sim::SimMachine::new(1).host().env
+    };
     let mut failures = 0..6;
     block_on(retry(&env, "planted", async || failures.next().map_or(Ok(()), Err)));
     assert_eq!(*pauses.0.lock().unwrap(), [1, 2, 4, 8, 10, 10]);

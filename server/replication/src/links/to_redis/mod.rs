@@ -32,6 +32,7 @@ use self::snapshot::Snapshot;
 use super::ReplicationServices;
 use super::burst::Burst;
 use super::fault::{Fault, Result};
+use crate::parameters::ReplicationSettings;
 use crate::state::command_streams::{CommandStream, Reader};
 use crate::state::message::Ack;
 use crate::state::replicas::{Introduction, Replica};
@@ -51,7 +52,8 @@ pub(super) async fn serve(
     introduction: &Introduction,
 ) -> Result<Infallible> {
     let replication = &services.replication;
-    let edition = introduction.redis.edition(*services.settings.repl_redis_features.get());
+    let edition =
+        introduction.redis.edition(*services.settings.replication().repl_redis_features.get());
     let stream = replication.command_streams.of(edition);
     let (input, output) = tokio::io::split(transport);
     let mut output = Output { services, socket: output };
@@ -212,7 +214,7 @@ impl Link<'_> {
         loop {
             tokio::time::sleep(WATCH_TIME).await;
             self.check_patience()?;
-            let limit_bytes = self.services.settings.repl_log_limit.get();
+            let limit_bytes = self.services.settings.replication().repl_log_limit.get();
             if self.queue.borrow().unsent_bytes()? > limit_bytes {
                 if self.replica.ack().is_none() {
                     obstacles::note_outrun(self.services, self.stream, limit_bytes);
@@ -241,7 +243,7 @@ impl Link<'_> {
         match self.replica.client.ending() {
             Ending::Cut => Err(Fault::passing("the connection was killed")),
             Ending::Finish if !is_stopping => Err(Fault::passing("the connection was killed")),
-            _ if silence.as_secs() >= settings.repl_timeout.get_unsigned() => {
+            _ if silence.as_secs() >= settings.replication().repl_timeout.get_unsigned() => {
                 Err(Fault::passing("it has been silent for repl-timeout"))
             }
             _ => Ok(()),

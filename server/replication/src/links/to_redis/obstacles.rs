@@ -5,10 +5,11 @@ use std::time::Duration;
 use ferrokit_engine::KeyspaceId;
 use ferrokit_redis::rdb::{RdbError, SkippedKey};
 use ferrokit_redis::{ClientId, Tally};
-use ferrokit_server_core::configuration::settings::redis_features::RedisFeatures;
 
 use crate::links::ReplicationServices;
 use crate::links::fault::{Fault, Result};
+use crate::parameters::ReplicationSettings;
+use crate::parameters::redis_features::RedisFeatures;
 use crate::state::command_streams::{CommandStream, Obstacle, SyncRefusal};
 
 /// The names of the records that define search indexes begin so.
@@ -52,7 +53,7 @@ async fn renewed(
             Some(SyncRefusal { obstacle: Obstacle::Keys { listed: remaining, count }, ..last })
         }
         Obstacle::Outrun { limit_bytes } => {
-            let is_raised = services.settings.repl_log_limit.get() > *limit_bytes;
+            let is_raised = services.settings.replication().repl_log_limit.get() > *limit_bytes;
             (is_early && !is_raised).then_some(last)
         }
         Obstacle::Index(_) | Obstacle::Library(_) | Obstacle::Failure(_) => {
@@ -67,7 +68,8 @@ async fn remaining(
     stream: &CommandStream,
     keys: &[SkippedKey],
 ) -> Result<Vec<SkippedKey>> {
-    let abilities = stream.edition.abilities(*services.settings.repl_redis_features.get());
+    let abilities =
+        stream.edition.abilities(*services.settings.replication().repl_redis_features.get());
     let mut remaining = Vec::new();
     for key in keys {
         let Ok(database) = key.database.try_into().map(KeyspaceId) else { continue };
@@ -80,7 +82,8 @@ async fn remaining(
 
 /// The refusal for a search index, unless the replicas may do without.
 pub(super) async fn for_index(services: &ReplicationServices) -> Result<Option<SyncRefusal>> {
-    if services.settings.repl_redis_features.get().contains(RedisFeatures::NO_INDEXES) {
+    if services.settings.replication().repl_redis_features.get().contains(RedisFeatures::NO_INDEXES)
+    {
         return Ok(None);
     }
     let mut tally = Tally::default();

@@ -12,6 +12,7 @@ use ferrokit_server_core::system::pool::Stop;
 use super::obstacles;
 use crate::links::ReplicationServices;
 use crate::links::fault::{Fault, Result};
+use crate::parameters::ReplicationSettings;
 use crate::state::command_streams::{CommandStream, Edition, Position};
 use crate::state::records::Id;
 
@@ -65,7 +66,8 @@ impl Job {
         let frozen = Frozen::begin(&services.persistence, self.client)?;
         let (store, position) = self.take_checkpoint(&frozen)?;
         let mut output = frozen.scratch_file(stop)?;
-        let abilities = self.edition.abilities(*services.settings.repl_redis_features.get());
+        let abilities =
+            self.edition.abilities(*services.settings.replication().repl_redis_features.get());
         let aux_fields = vec![("repl-stream-db".to_owned(), position.database.to_string())];
         services.host.wait(rdb::save_for_replica(&store, &abilities, &mut output, aux_fields))?;
         Ok(Snapshot { file: output.file, offset: position.offset })

@@ -4,8 +4,8 @@ use std::fmt::{self, Display};
 
 use ferrokit_redis::rdb::{Abilities, Format};
 use ferrokit_redis::types::TypeName;
-use ferrokit_server_core::configuration::settings::redis_features::RedisFeatures;
 
+use crate::parameters::redis_features::RedisFeatures;
 use crate::state::records::RedisPosition;
 
 /// The only type of a module that has the same payloads here as in Redis.

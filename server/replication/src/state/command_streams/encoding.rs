@@ -1,7 +1,7 @@
 //! The bytes of a command stream.
 
-use ferrokit_protocol::push_integer;
 use ferrokit_redis::changes::Change;
+use ferrokit_redis_client::push_request;
 
 pub(super) const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 pub(super) const GETACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
@@ -9,26 +9,8 @@ const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 const BYTES_KEPT: usize = 256 << 10;
 
-pub(super) fn push_command(out: &mut Vec<u8>, words: &[&[u8]]) {
-    push_head(out, b'*', words.len());
-    for word in words {
-        push_head(out, b'$', word.len());
-        out.extend_from_slice(word);
-        out.extend_from_slice(b"\r\n");
-    }
-}
-
-fn push_head(out: &mut Vec<u8>, kind: u8, count: usize) {
-    if let Ok(digit @ ..10) = u8::try_from(count) {
-        return out.extend_from_slice(&[kind, b'0' + digit, b'\r', b'\n']);
-    }
-    out.push(kind);
-    push_integer(out, count as i64);
-    out.extend_from_slice(b"\r\n");
-}
-
 fn push_select(out: &mut Vec<u8>, database: u32) {
-    push_command(out, &[b"SELECT", database.to_string().as_bytes()]);
+    push_request(out, &[b"SELECT".as_slice(), database.to_string().as_bytes()]);
 }
 
 /// The commands of one commit. A writer encodes them before it takes the lock of a stream.
@@ -48,7 +30,7 @@ impl Commit {
             if std::mem::replace(last, database) != database {
                 push_select(&mut self.bytes, database);
             }
-            push_command(&mut self.bytes, words);
+            push_request(&mut self.bytes, words);
             self.commands += 1;
         });
     }

@@ -27,12 +27,14 @@ use ferrokit_engine::Env;
 use ferrokit_redis::changes::{Change, Changes, Op, Tap};
 use ferrokit_redis::dump::functions;
 use ferrokit_redis::rdb::Abilities;
+use ferrokit_redis_client::push_request;
 use ferrokit_server_core::clients::pubsub::{Kind, Relay};
 use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::scripts::{Libraries, Library};
 
 use self::early_expiries::EarlyExpiries;
-use self::encoding::{Commit, push_command};
+use self::encoding::Commit;
+use crate::parameters::ReplicationSettings;
 
 pub(crate) use self::early_expiries::KeyName;
 pub(crate) use self::edition::{Edition, Handshake};
@@ -137,7 +139,7 @@ impl CommandStreams {
 
     fn send(&self, words: &[&[u8]]) {
         let mut command = Vec::new();
-        push_command(&mut command, words);
+        push_request(&mut command, words);
         self.open_ones().for_each(|stream| stream.append_command(&command));
     }
 
@@ -156,7 +158,7 @@ impl CommandStreams {
         if Abilities::default().check(change).is_ok() {
             return;
         }
-        let features = *self.settings.repl_redis_features.get();
+        let features = *self.settings.replication().repl_redis_features.get();
         for stream in self.open_ones() {
             if let Err(key) = stream.edition.abilities(features).check(change) {
                 let obstacle = Obstacle::Keys { listed: vec![key], count: 1 };
@@ -178,8 +180,9 @@ impl Tap for CommandStreams {
             }
             for stream in self.open_ones() {
                 if !suits_all {
-                    let abilities =
-                        stream.edition.abilities(*self.settings.repl_redis_features.get());
+                    let abilities = stream
+                        .edition
+                        .abilities(*self.settings.replication().repl_redis_features.get());
                     commit.clear();
                     changes
                         .clone()

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use ferrokit_redis::rdb::{SkipReason, SkippedKey};
 use ferrokit_server_core::configuration::settings::Settings;
-use ferrokit_server_core::configuration::settings::redis_features::RedisFeatures;
 use ferrokit_server_core::scripts::{Libraries, Library};
 
 use super::edition::JSON;
+use crate::parameters::ReplicationSettings;
+use crate::parameters::redis_features::RedisFeatures;
 
 /// A replica asks again every second. So the server remembers the cause, and takes no further
 /// checkpoint while that lasts.
@@ -46,7 +47,8 @@ impl SyncRefusal {
     /// The refusal for a WebAssembly library, unless the replicas may do without.
     pub(crate) fn for_libraries(libraries: &Libraries, settings: &Settings) -> Option<Self> {
         let library = libraries.of_engine(Library::WASM).next()?;
-        let may_lack = settings.repl_redis_features.get().contains(RedisFeatures::NO_WASM);
+        let may_lack =
+            settings.replication().repl_redis_features.get().contains(RedisFeatures::NO_WASM);
         (!may_lack).then(|| Self::while_there_is(Obstacle::Library(library.name.clone())))
     }
 }

@@ -19,6 +19,7 @@ use super::backlog::Backlog;
 use super::edition::Edition;
 use super::encoding::{Commit, GETACK, PING};
 use super::refusal::SyncRefusal;
+use crate::parameters::ReplicationSettings;
 use crate::state::records::{Id, Progress, RedisPosition};
 
 /// A place between two commands.
@@ -247,7 +248,8 @@ impl CommandStream {
 
     /// Keeps `repl-backlog-size`. A reader that lags may hold on to more, up to its output limit.
     fn trim(&self, open: &mut Open) {
-        let wanted_from = open.backlog.end().saturating_sub(self.settings.repl_backlog_size.get());
+        let wanted_from =
+            open.backlog.end().saturating_sub(self.settings.replication().repl_backlog_size.get());
         let held_from = match self.settings.client_output_buffer_limit.hard_bytes(Class::Replica) {
             0 => 0,
             bytes => wanted_from.saturating_sub(bytes as u64),
@@ -271,7 +273,7 @@ impl CommandStream {
             open.seen_end = open.backlog.end();
             return;
         }
-        let ttl = Duration::from_secs(self.settings.repl_backlog_ttl.get_unsigned());
+        let ttl = Duration::from_secs(self.settings.replication().repl_backlog_ttl.get_unsigned());
         if open.used_at.is_none_or(|at| !ttl.is_zero() && now.saturating_sub(at) > ttl) {
             self.end_locked(&mut state, "no replica has come within repl-backlog-ttl");
         }

@@ -3,10 +3,10 @@
 use ferrokit_redis_client::Url;
 use rustls::pki_types::ServerName;
 
-use super::list::ListValue;
 use super::prefixes::{Assigned, is_name, one_word};
-use super::primary::parse_host;
-use super::value::Problem;
+use ferrokit_server_core::configuration::settings::list::ListValue;
+use ferrokit_server_core::configuration::settings::primary::parse_host;
+use ferrokit_server_core::configuration::settings::value::Problem;
 
 /// How a route names this server.
 const LOCAL: &str = "local";

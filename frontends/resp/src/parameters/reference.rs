@@ -2,13 +2,13 @@
 
 use ferrokit_testing::generated_page::{self, code};
 
-use super::unsupported::{UNSUPPORTED, Weight};
-use super::value::Hint;
-use super::{ROWS, Row, Settings};
+use ferrokit_server_core::configuration::settings::unsupported::{UNSUPPORTED, Weight};
+use ferrokit_server_core::configuration::settings::value::Hint;
+use ferrokit_server_core::configuration::settings::{Row, Settings, rows};
 
 const HEAD: &str = "# Parameters of the server
 
-<!-- Generated from their table: FERROKIT_WRITE_DOCS=1 cargo test -p ferrokit-server-core --lib reference -->
+<!-- Generated from their table: FERROKIT_WRITE_DOCS=1 cargo test -p ferrokit-server --lib reference -->
 
 Each parameter can be set by a flag, a variable or a [configuration file](../server.md). `CONFIG SET` changes those marked *live*.
 
@@ -45,7 +45,7 @@ fn row(defaults: &Settings, row: &Row) -> String {
 fn the_page_is_current() {
     let defaults = Settings::default();
     let mut page = HEAD.to_owned();
-    page.extend(ROWS.iter().map(|it| row(&defaults, it)));
+    page.extend(rows().map(|it| row(&defaults, it)));
     page += HEAD_OF_UNSUPPORTED;
     for unsupported in UNSUPPORTED {
         let start = match unsupported.weight {

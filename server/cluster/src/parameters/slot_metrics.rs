@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use bitflags::bitflags;
 
-use super::value::{Hint, Problem, TypedValue};
+use ferrokit_server_core::configuration::settings::value::{Hint, Problem, TypedValue};
 
 const UNKNOWN: &str = "argument(s) must be one of the following: no, yes, cpu, net, mem";
 

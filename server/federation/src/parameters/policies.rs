@@ -3,11 +3,9 @@
 use ferrokit_primitives::units::Units;
 
 use super::prefixes::{Assigned, ByPrefix, DEFAULT_TENANT};
-use super::units::memory_bytes;
-use super::value::Problem;
+use ferrokit_server_core::configuration::settings::units::memory_bytes;
+use ferrokit_server_core::configuration::settings::value::Problem;
 
-/// What a log has in place of a value.
-pub const REDACTED: &str = "(redacted)";
 const DAY_MS: u64 = 86_400_000;
 const MILLISECONDS: Units =
     Units(&[("d", DAY_MS), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)]);

@@ -2,8 +2,8 @@
 
 use bitflags::bitflags;
 
-use super::list::ListValue;
-use super::value::Problem;
+use ferrokit_server_core::configuration::settings::list::ListValue;
+use ferrokit_server_core::configuration::settings::value::Problem;
 
 bitflags! {
     /// `repl-redis-features`.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::list::ListValue;
-use super::value::Problem;
+use ferrokit_server_core::configuration::settings::list::ListValue;
+use ferrokit_server_core::configuration::settings::value::Problem;
 
 /// How these words name the default tenant.
 pub const DEFAULT_TENANT: &str = "default";
@@ -123,14 +123,6 @@ pub(super) fn one_word(word: &[u8]) -> Result<&str, Problem> {
 }
 
 /// Replaces each `%XX` by its byte.
-pub(super) fn unescape(text: &str) -> Result<Vec<u8>, Problem> {
-    let mut pieces = text.split('%');
-    let mut bytes = pieces.next().unwrap_or_default().as_bytes().to_vec();
-    for piece in pieces {
-        let digits = piece.get(..2).filter(|it| it.bytes().all(|byte| byte.is_ascii_hexdigit()));
-        let byte = digits.and_then(|it| u8::from_str_radix(it, 16).ok());
-        bytes.push(byte.ok_or("a % needs two hexadecimal digits")?);
-        bytes.extend_from_slice(&piece.as_bytes()[2..]);
-    }
-    Ok(bytes)
+fn unescape(text: &str) -> Result<Vec<u8>, Problem> {
+    Ok(ferrokit_redis_client::unescape(text).ok_or("a % needs two hexadecimal digits")?)
 }
