@@ -90,7 +90,6 @@ impl Feature for ClusterMode {
         let mut stage = lock(&self.stage);
         let Stage::Listening(preparation) = std::mem::take(&mut *stage) else { return Ok(None) };
         let (report, started) = oneshot::channel();
-
         let services = Arc::new(ClusterServices {
             core: Arc::clone(server),
             cluster: Arc::clone(&self.cluster),

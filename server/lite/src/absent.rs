@@ -3,11 +3,15 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, KeyspaceId, Result};
+use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::Refusal;
+use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::{Command, shown};
 use ferrokit_redis::{ClientId, Store, Tally};
 use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::seams::{Assembly, Feature, UNROUTED};
+use ferrokit_server_core::commands::tenancy::Scope;
 use ferrokit_server_core::configuration::settings::table::submit;
 use ferrokit_server_core::configuration::settings::unsupported::{self, Unsupported, Weight};
 use ferrokit_server_core::configuration::settings::value::Problem;
@@ -22,32 +26,40 @@ const TOOLS: &str = "cli cluster-backup cluster-restore compare demo demo-cluste
 const PARAMETERS: &str = "cluster-enabled region-tls studio-tls tenant-";
 
 /// Their names, up to a dot.
-const COMMANDS: &str = "bf. cdc. cf. cluster clusterscan cms. ft. graph. json. pipeline. region \
+const COMMANDS: &str = "bf. cdc. cf. clusterscan cms. ft. graph. json. pipeline. region \
     tdigest. tenant topk. ts. vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember \
     vrange vrem vsetattr vsim";
 
 submit!(unsupported::Absent(Unsupported {
     names: &[
+        "federation-routes",
+        "key-policies",
+        "pipeline-sinks",
+        "region",
+        "search-embedders",
+        "studio-addr"
+    ],
+    weight: Weight::Safety,
+    why: "this parameter needs the full server, ferrokit-server",
+}));
+// These only tune a feature, and files have them also where that is off.
+submit!(unsupported::Absent(Unsupported {
+    names: &[
+        "availability-zone",
         "bf-",
         "cf-",
+        "cluster-",
         "federation-",
         "graph-",
-        "key-policies",
         "pipeline-",
-        "region",
+        "region-",
         "search-",
         "studio-",
         "ts-",
         "vset-"
     ],
-    weight: Weight::Safety,
-    why: "this parameter needs the full server, ferrokit-server",
-}));
-// Files have these also beside `cluster-enabled no`.
-submit!(unsupported::Absent(Unsupported {
-    names: &["availability-zone", "cluster-"],
     weight: Weight::Behaviour,
-    why: "cluster mode needs the full server, ferrokit-server",
+    why: "its feature needs the full server, ferrokit-server",
 }));
 
 pub(crate) fn check_tool(first_argument: &[u8]) -> Result<()> {
@@ -67,8 +79,30 @@ pub(crate) fn install(assembly: &mut Assembly) -> Result<()> {
         let checked = absent.check_change(row, &assembly.settings.show(row));
         checked.map_err(|why| Error::unsupported(row.name, why))?;
     }
+    declare_cluster(assembly);
     assembly.features.push(Arc::new(absent));
     Ok(())
+}
+
+/// Redis has these also outside a cluster, and clients probe with them.
+fn declare_cluster(assembly: &mut Assembly) {
+    const NAMES: &str = "cluster|addslots cluster|countkeysinslot cluster|failover cluster|forget \
+        cluster|getkeysinslot cluster|help cluster|info cluster|keyslot cluster|links cluster|meet \
+        cluster|myid cluster|myshardid cluster|nodes cluster|replicas cluster|replicate \
+        cluster|reset cluster|setslot cluster|shards cluster|slots";
+    const SUMMARY: &str = "Needs the full server.";
+    let mut group = assembly.commands(Some(Scope::Server)).group("cluster", Categories::empty());
+    group.container("cluster").summary(SUMMARY);
+    for name in NAMES.split(' ') {
+        group
+            .immediate(name, AtLeast(2), refuse_cluster)
+            .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
+            .summary(SUMMARY);
+    }
+}
+
+fn refuse_cluster(_: &mut Context<'_>) -> Outcome {
+    Err(Refusal::Text(format!("{}; cluster mode {ADVICE}", UNROUTED.into_text()).into()))
 }
 
 struct Absent {
@@ -90,12 +124,9 @@ impl Feature for Absent {
 
     fn explain_unknown(&self, request: Command<'_>) -> Option<Refusal> {
         let start = request.at(0).split_inclusive(|byte| *byte == b'.').next()?;
-        let known = COMMANDS.split(' ').find(|it| start.eq_ignore_ascii_case(it.as_bytes()))?;
+        COMMANDS.split(' ').find(|it| start.eq_ignore_ascii_case(it.as_bytes()))?;
         // Clients that probe for a feature look for the words of Redis.
-        let text = match known {
-            "cluster" => format!("{}; cluster mode {ADVICE}", UNROUTED.into_text()),
-            _ => format!("ERR unknown command '{}': it {ADVICE}", shown(request.at(0))),
-        };
+        let text = format!("ERR unknown command '{}': it {ADVICE}", shown(request.at(0)));
         Some(Refusal::Text(text.into()))
     }
 }

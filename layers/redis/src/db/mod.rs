@@ -22,10 +22,8 @@ mod paged;
 mod plain_puts;
 mod read;
 pub(crate) mod reclaim;
-
 mod replacement;
 pub(crate) mod shared;
-
 mod sweeps;
 mod write;
 

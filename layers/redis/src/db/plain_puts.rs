@@ -13,7 +13,6 @@ use crate::concurrency::Boxed;
 use crate::concurrency::claims::{Claim, Claimed};
 use crate::concurrency::key_name::KeyName;
 use crate::concurrency::pace::note_bytes;
-
 use crate::concurrency::stripes::KeyWrite;
 use crate::layout::paged_strings::INLINE_BYTES_MAX;
 use crate::layout::value::encode_string;
@@ -75,7 +74,6 @@ impl<'s> Db<'s> {
             writes.iter_mut().for_each(KeyWrite::prepare_to_wait);
         }
         let written = commit.await;
-
         self.tally.join(written?.ticket);
         for (put, write) in puts.iter().zip(&mut writes) {
             store.note_access(write.hash());

@@ -115,7 +115,6 @@ impl Store {
             }
         }
         membership.writer.store(replicator.as_ref().map_or(0, |it| it.writer()), Ordering::SeqCst);
-
         self.change_readers(|readers| readers.replicator = replicator.map(|it| Arc::new(it) as _));
         match self.recording().lookups.get() {
             _ if self.is_replica() => Ok(()),

@@ -24,7 +24,6 @@ impl Persistence {
     pub async fn copies(&self) -> Result<Vec<DataCopy>> {
         let directory = self.settings.dir.to_text();
         let host = self.host.clone();
-
         // A slow device must not hold up the other clients of the caller's worker.
         let list = move |_| host.wait(checkpoints_in(&*host.fs, &directory));
         let mut copies = self.pool.spawn_blocking(LISTINGS, list)?.await??;

@@ -8,6 +8,7 @@ pub mod supervisor;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use ferrokit_engine::block_on;
 use ferrokit_engine::{Error, Result};
@@ -21,6 +22,7 @@ use crate::commands::seams::{Assembly, Program};
 use crate::configuration::config::Config;
 use crate::configuration::settings::paths::absolute;
 use crate::network::listening::{Listening, takes_free_port};
+use crate::persistence::frozen::COPIES;
 use crate::persistence::opening::{Opening, Wrap};
 use crate::persistence::setups::take_setups;
 use crate::system::allocator;
@@ -124,7 +126,6 @@ impl Server {
 
     fn begin_opening(&mut self, opening: Opening, jobs: JobList) -> Result<()> {
         let (report, opened) = oneshot::channel();
-
         let services = Arc::clone(&self.services);
         let keep = move |stop: Stop| {
             let mut work = BackgroundWork::default();
@@ -235,6 +236,9 @@ impl Server {
             .cloned()
             .for_each(|feature| feature.close(&self.services));
         self.services.pool.shut_down();
+        // A stopped copy still has to remove its checkpoint.
+        let patience = Duration::from_secs(self.services.settings.shutdown_timeout.get_unsigned());
+        self.services.pool.drain(COPIES, patience);
         if let Some(metrics) = self.metrics.take() {
             metrics.stop();
         }

@@ -211,6 +211,7 @@ impl<'c> Courier<'c> {
             }
         };
         let clock = &*services.host.env.clock;
+        ferrokit_redis::pace::pause(clock).await;
         transform.apply(entry, &services.settings, &services.scripts, clock).await
     }
 

@@ -11,7 +11,7 @@ use ferrokit_redis::{Db, Result};
 use super::definition::Definition;
 use super::{mistake, sources};
 
-/// Each has a thread, and an interpreter.
+/// Each has a task, and an interpreter.
 pub(crate) const PIPELINES_MAX: usize = 128;
 
 /// The definitions by name.

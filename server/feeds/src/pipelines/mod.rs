@@ -31,7 +31,6 @@ use std::sync::{Arc, Mutex};
 use ferrokit_engine::Error;
 use ferrokit_redis::{Db, Refusal, Result};
 use ferrokit_server_core::configuration::settings::Settings;
-
 use ferrokit_server_core::system::lock;
 use ferrokit_sinks::Declaration;
 

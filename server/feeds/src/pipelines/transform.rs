@@ -221,11 +221,14 @@ impl Host for Confinement<'_> {
     }
 
     async fn pause(&mut self) -> Result<(), Stop> {
-        if self.clock.monotonic() > self.deadline {
+        let paused_at = self.clock.monotonic();
+        if paused_at > self.deadline {
             return Err(Stop("the function has exceeded pipeline-lua-time-limit"));
         }
         // The pipeline may have been stopped.
         next_round().await;
+        // The time of the other pipelines on this thread does not count.
+        self.deadline += self.clock.monotonic().saturating_sub(paused_at);
         Ok(())
     }
 }

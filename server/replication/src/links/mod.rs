@@ -2,7 +2,7 @@
 //!
 //! One thread carries out the [orders](crate::state::role::Order) of REPLICAOF and FAILOVER.
 //! On a replica it is the store's [`Applier`](ferrokit_redis::replica::Applier). A primary has one
-//! more thread for each replica.
+//! more task for each replica.
 //!
 //! | module | subject |
 //! |---|---|

@@ -20,6 +20,7 @@ use ferrokit_server_core::persistence::frozen::{COPIES, Frozen, ScratchFile};
 use ferrokit_server_core::persistence::opening::PLACEHOLDER_URL;
 use ferrokit_server_core::persistence::shard_file::{ShardFields, TenantFields};
 use ferrokit_server_core::system::pool::Stop;
+use ferrokit_server_core::system::rounds::next_round;
 use ferrokit_server_core::tenants::{Catalog, Tenant};
 use tokio::io::AsyncWriteExt;
 
@@ -73,6 +74,7 @@ pub(super) async fn send(
             0 => return Ok(()),
             len => write(services, &mut transport, client, &buffer[..len]).await?,
         }
+        next_round().await;
     }
 }
 
@@ -140,7 +142,6 @@ fn make_file(
     let source = if has_only_functions { services.store() } else { &store };
     let libraries = host.wait(source.libraries()).map_err(|it| it.into_error(OPERATION))?;
     let libraries: Vec<&[u8]> = libraries.iter().map(Vec::as_slice).collect();
-
     let save = |store: &Store, format| {
         let mut file = frozen.scratch_file(stop)?;
         let options = SaveOptions {

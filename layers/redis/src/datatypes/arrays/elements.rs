@@ -77,6 +77,10 @@ pub(super) async fn remove(array: &mut Collection<'_>, index: u64) -> Result<boo
     TREE.remove(array, &index.to_be_bytes()).await
 }
 
+async fn copy(array: &mut Collection<'_>, index: u64) -> Result<Option<Vec<u8>>> {
+    Ok(get(array, index).await?.map(<[u8]>::to_vec))
+}
+
 /// Describes that an index gets a value, or loses its element.
 #[cold]
 fn describe<'a>(
@@ -85,7 +89,10 @@ fn describe<'a>(
     value: Option<&'a [u8]>,
 ) -> Boxed<'a, ()> {
     Box::pin(async move {
-        let old = get(array, index).await?.map(<[u8]>::to_vec);
+        let old = match value {
+            Some(_) => array.read_old(|array| Box::pin(copy(array, index))).await?,
+            None => copy(array, index).await?,
+        };
         let index = index.to_string();
         let named_old = (index.as_bytes(), old.as_deref());
         match value {

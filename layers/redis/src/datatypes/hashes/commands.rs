@@ -447,7 +447,6 @@ async fn update<T: AsRef<[u8]> + Send + Sync>(
         };
         return Box::pin(expiring).await;
     }
-
     let old = FIELDS.get(hash, field).await?;
     let value = compute(old)?;
     hash.describe_for_merge_by_reading(|hash| describe_increment(hash, field, amount)).await?;

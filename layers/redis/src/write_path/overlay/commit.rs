@@ -188,7 +188,6 @@ impl Overlay {
         let write = async { store.commit_batch(&mut batch, record, &options).await };
         let written = ferrokit_engine::shrinking(self.shrinks(), write).await?;
         tally.join(written.ticket);
-
         Ok(())
     }
 

@@ -78,7 +78,6 @@ impl Store {
 
     pub(crate) fn lookups(&self) -> &'static dyn Lookups {
         let lookups = self.recording().lookups.get();
-
         *lookups.expect("the lookups are set before the first reader")
     }
 }

@@ -199,6 +199,9 @@ async fn has_metadata(server: &Services, tenant: &Tenant) -> Result<bool> {
     Ok(!records.is_empty() || !store.libraries().await?.is_empty())
 }
 
+/// Loading a library runs the code of its tenant.
+const LIBRARIES: Lane = Lane::new("ferrokit-library", 1);
+
 async fn set_metadata(server: &Services, tenant: &Arc<Tenant>, metadata: &Metadata) -> Result<()> {
     let (services, _hold) = server.awake_tenants.wake(tenant).await?;
     let records = records::decode(&metadata.records)?;
@@ -208,5 +211,5 @@ async fn set_metadata(server: &Services, tenant: &Arc<Tenant>, metadata: &Metada
     db.set_records(&records).await?;
     db.set_libraries(&libraries).await?;
     // An interpreter must stay on one thread.
-    Ok(server.pool.spawn(Lane::UPKEEP, async move |_| reload_functions(&services).await)?.await?)
+    Ok(server.pool.spawn(LIBRARIES, async move |_| reload_functions(&services).await)?.await?)
 }

@@ -53,7 +53,6 @@ impl Services {
         let services =
             Self::of_tenant(self.shared.clone(), settings, statistics, persistence, Some(tenancy));
         services.prepare_tenant().await?;
-
         Ok((services, jobs))
     }
 

@@ -233,7 +233,6 @@ impl<'s> Loader<'s> {
         self.given.push(row.name);
         parameter.set(&all).map_err(|problem| {
             let said: Vec<_> = words.iter().map(|word| String::from_utf8_lossy(word)).collect();
-
             let said = if row.audience == super::Audience::Secret {
                 String::new()
             } else {

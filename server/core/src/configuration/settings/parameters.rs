@@ -1,5 +1,5 @@
-//! The parameters of the core, one row each. Flags, environment, files, CONFIG and the manual are derived from
-//! this table.
+//! The parameters of the core, one row each. Flags, environment, files, CONFIG and the manual
+//! are derived from such tables.
 
 use ferrokit_redis::streams::Retention;
 use ferrokit_redis::{EncodingLimit, EvictionPolicy};

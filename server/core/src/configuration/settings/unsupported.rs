@@ -56,16 +56,17 @@ pub(crate) fn is_of_redis(name: &[u8]) -> bool {
     find(name).is_some() && find_absent(name).is_none()
 }
 
-/// The parameters of features that a program lacks, by how their names begin. The program
-/// [submits](super::table::submit) these.
+/// The parameters of features that a program lacks, by how their names begin. The longest beginning
+/// counts. The program [submits](super::table::submit) these.
 pub struct Absent(pub Unsupported);
 
 inventory::collect!(Absent);
 
 pub(crate) fn find_absent(name: &[u8]) -> Option<&'static Unsupported> {
     let name = name.to_ascii_lowercase();
-    let mut all = inventory::iter::<Absent>().map(|absent| &absent.0);
-    all.find(|absent| absent.names().any(|start| name.starts_with(start.as_bytes())))
+    let all = inventory::iter::<Absent>().flat_map(|it| it.0.names().map(|start| (start, &it.0)));
+    let matching = all.filter(|(start, _)| name.starts_with(start.as_bytes()));
+    matching.max_by_key(|(start, _)| start.len()).map(|(_, absent)| absent)
 }
 
 /// The names and values that CONFIG GET shows.

@@ -16,8 +16,9 @@ use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use ferrokit_engine::{Env, Error, Result};
 use tokio::runtime::{Builder, Runtime};
@@ -45,6 +46,10 @@ impl Lane {
     pub const fn new(name: &'static str, threads_max: usize) -> Self {
         assert!(threads_max > 0);
         Self { name, threads_max }
+    }
+
+    fn log_panic(self) {
+        tracing::error!(lane = self.name, "a task has panicked");
     }
 }
 
@@ -110,6 +115,14 @@ impl Pool {
         threads.into_iter().for_each(|thread| _ = thread.join());
     }
 
+    /// Blocks until a lane has no blocking function, but no longer than `patience`.
+    pub(crate) fn drain(&self, lane: Lane, patience: Duration) {
+        let Some(queue) = lock(&self.queues).get(&lane).cloned() else { return };
+        let queue = lock(&queue);
+        let has_ended = Arc::clone(&queue.has_ended);
+        drop(has_ended.wait_timeout_while(queue, patience, |queue| queue.threads > 0));
+    }
+
     fn send(&self, lane: Lane, make: MakeFuture) -> io::Result<()> {
         let stopping = || io::Error::other("the server is shutting down");
         let mut lanes = lock(&self.executors);
@@ -127,7 +140,7 @@ impl Pool {
         let mut queue = lock(&shared);
         if queue.threads < lane.threads_max {
             let served = Arc::clone(&shared);
-            self.env.spawner.spawn(lane.name, Box::new(move || Queue::serve(&served)))?;
+            self.env.spawner.spawn(lane.name, Box::new(move || Queue::serve(&served, lane)))?;
             queue.threads += 1;
         }
         queue.calls.push_back(call);
@@ -154,7 +167,9 @@ impl Executor {
         let serve = async move {
             while let Some((make, counted)) = arrived.recv().await {
                 spawn_local(async move {
-                    make().await;
+                    if spawn_local(make()).await.is_err_and(|error| error.is_panic()) {
+                        lane.log_panic();
+                    }
                     drop(counted);
                 });
             }
@@ -183,19 +198,22 @@ impl Executor {
 struct Queue {
     calls: VecDeque<Call>,
     threads: usize,
+    has_ended: Arc<Condvar>,
 }
 
 impl Queue {
-    fn serve(shared: &Mutex<Self>) {
+    fn serve(shared: &Mutex<Self>, lane: Lane) {
         loop {
             let mut queue = lock(shared);
             let Some(call) = queue.calls.pop_front() else {
                 queue.threads -= 1;
+                queue.has_ended.notify_all();
                 return;
             };
             drop(queue);
-            // Its task reports a panic, and the lane keeps this thread.
-            _ = catch_unwind(AssertUnwindSafe(call));
+            if catch_unwind(AssertUnwindSafe(call)).is_err() {
+                lane.log_panic();
+            }
         }
     }
 }

@@ -39,9 +39,8 @@ impl<T> Task<T> {
     /// Asks the work to end, and waits for that.
     pub async fn finish(self) {
         self.stop();
-        if let Err(error) = self.await {
-            tracing::debug!(%error, "a stopped task has no outcome");
-        }
+        // The pool logs a panic.
+        _ = self.await;
     }
 
     /// Lets the work go on without an owner.

@@ -43,8 +43,9 @@ fn a_full_lane_queues_its_own_calls_and_skips_the_stopped_ones() {
     assert!(!waiting.reap());
     stopped.stop();
     drop(holder);
+    pool.drain(ONE, ferrokit_testing::PATIENCE);
+    assert!(waiting.reap());
     assert!(block_on(stopped).is_err());
-    assert_eq!(block_on(waiting).unwrap(), 2);
 }
 
 #[test]

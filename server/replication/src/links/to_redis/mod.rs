@@ -3,7 +3,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `keeper`, `expiries` | the thread that lives while the store has the tap; the DELs of expired keys |
+//! | `keeper`, `expiries` | the task that lives while the store has the tap; the DELs of expired keys |
 //! | `obstacles` | why a full sync is refused |
 //! | `snapshot` | makes the file, and finds its offset |
 //! | `queue` | the commands that one replica lacks, in memory and on disk |

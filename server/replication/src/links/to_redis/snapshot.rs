@@ -33,7 +33,6 @@ pub(super) async fn make(
     client: u64,
 ) -> Result<Snapshot> {
     let began = services.monotonic();
-
     let job = Job { services: Arc::clone(services), edition: stream.edition, id, client };
     match services.pool.spawn_blocking(COPIES, move |stop| job.run(&stop))?.await? {
         Ok(snapshot) => Ok(snapshot),
