@@ -5,7 +5,8 @@ use ferrokit_server::{Config, Server};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 
 use crate::support::{
-    ChildServer, Client, Directory, TestServer, Value, info_field, on_each_engine, request, until,
+    ChildServer, Client, Directory, TestServer, Value, info_field, on_each_engine, request, sleep,
+    until,
 };
 
 const OK: &str = "+OK\r\n";
@@ -277,4 +278,19 @@ fn a_script_that_outgrows_a_batch_ends_at_once_and_writes_nothing() {
     (0..1000).for_each(|key| _ = client.ask(&format!("SETRANGE {key} 1000000 x")));
     assert!(fails_with(&client.ask("EXEC"), "Nothing was written"));
     client.check("DBSIZE", ":0\r\n");
+}
+
+#[test]
+fn a_busy_script_stays_busy_when_it_begins_again_with_all_keys() {
+    let server = TestServer::on("memory:");
+    let mut runner = server.client();
+    let mut other = server.client();
+    other.check("CONFIG SET busy-reply-threshold 20", "+OK\r\n");
+    let script = "for i = 1, 2e7 do end redis.call('dbsize') while true do end";
+    runner.send(&request(&["EVAL", script, "0"]));
+    let mut is_busy = || matches!(other.ask("PING"), Value::Error(_));
+    until("the script is busy", &mut is_busy);
+    let gaps = (0..500).inspect(|_| sleep(2)).filter(|_| !is_busy()).count();
+    assert_eq!(other.ask("SCRIPT KILL").text(), "OK");
+    assert_eq!(gaps, 0);
 }

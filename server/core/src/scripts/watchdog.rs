@@ -178,6 +178,12 @@ impl<'s> Watchdog<'s> {
         self.running.as_ref().is_some_and(|script| script.is_busy())
     }
 
+    /// A busy script stays busy when it begins again, so that a kill still finds it.
+    pub(crate) fn for_next_attempt(mut self) -> Option<Self> {
+        self.has_written = false;
+        self.is_busy().then_some(self)
+    }
+
     pub(crate) fn has_written(&self) -> bool {
         self.has_written
     }

@@ -72,6 +72,7 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
         cx: &'a mut Context<'c>,
         program: &Program<'_>,
         mut locks: Locks<'a, 's>,
+        busy: Option<Watchdog<'c>>,
     ) -> Self {
         if let Locks::Some { transaction, .. } | Locks::All(transaction) = &mut locks {
             transactions::prepare(cx.services, transaction);
@@ -83,13 +84,15 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
         let ScriptBuffers { effects, arguments, reply } = std::mem::take(&mut cx.scratch.script);
         Self {
             locks,
-            watchdog: Watchdog::new(
-                &services.scripts.running,
-                &services.settings,
-                &*services.host.env.clock,
-                kind,
-                cx.args,
-            ),
+            watchdog: busy.unwrap_or_else(|| {
+                Watchdog::new(
+                    &services.scripts.running,
+                    &services.settings,
+                    &*services.host.env.clock,
+                    kind,
+                    cx.args,
+                )
+            }),
             effects,
             arguments,
             reply,
@@ -103,9 +106,9 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
     }
 
     /// Why the script was stopped, if it was. The buffers have the effects that are still held back.
-    pub(super) fn finish(self) -> (Option<Stop>, ScriptBuffers) {
-        let Self { stop, effects, arguments, reply, .. } = self;
-        (stop, ScriptBuffers { effects, arguments, reply })
+    pub(super) fn finish(self) -> (Option<Stop>, ScriptBuffers, Option<Watchdog<'c>>) {
+        let Self { stop, watchdog, effects, arguments, reply, .. } = self;
+        (stop, ScriptBuffers { effects, arguments, reply }, watchdog.for_next_attempt())
     }
 
     async fn answer(&mut self, args: Command<'_>, request_bytes: usize) -> Result<(), Stop> {

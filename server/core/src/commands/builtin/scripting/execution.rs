@@ -16,7 +16,7 @@ use crate::commands::builtin::transactions;
 use crate::commands::context::Context;
 use crate::commands::session::Modes;
 use crate::commands::tracked_reads;
-use crate::scripts::{OVERTIME, SHUTDOWN, wasm};
+use crate::scripts::{OVERTIME, SHUTDOWN, Watchdog, wasm};
 
 /// Attempts that lock only some keys.
 const PARTIAL_ATTEMPTS: usize = 3;
@@ -57,12 +57,13 @@ pub(super) async fn execute(cx: &mut Context<'_>, program: &Program<'_>) -> Outc
         return Err(Refusal::text("ERR Can not run script on cluster, 'no-cluster' flag is set."));
     }
     if cx.origin.is_in_transaction() {
-        return attempt(cx, program, Locks::OfExec).await.map(drop);
+        return attempt(cx, program, Locks::OfExec, &mut None).await.map(drop);
     }
     let services = cx.services;
     let keyspace = cx.session.keyspace;
     let before = *cx.db.tally();
     let mut undeclared = Vec::<(_, Box<[u8]>)>::new();
+    let mut busy = None;
     let mut attempts_left = PARTIAL_ATTEMPTS;
     loop {
         let mut transaction;
@@ -75,7 +76,7 @@ pub(super) async fn execute(cx: &mut Context<'_>, program: &Program<'_>) -> Outc
             transaction = Transaction::begin(services.store(), KeySet::of(keys)).await;
             Locks::Some { transaction: &mut transaction, undeclared: &mut undeclared }
         };
-        match attempt(cx, program, locks).await? {
+        match attempt(cx, program, locks, &mut busy).await? {
             Ending::Answered => return transactions::commit(cx, transaction).await,
             Ending::Conflict => attempts_left -= 1,
             Ending::NeedsAllKeys => attempts_left = 0,
@@ -87,10 +88,11 @@ pub(super) async fn execute(cx: &mut Context<'_>, program: &Program<'_>) -> Outc
 }
 
 /// Runs the script once, and writes its reply unless it has to run again.
-async fn attempt(
-    cx: &mut Context<'_>,
+async fn attempt<'c>(
+    cx: &mut Context<'c>,
     program: &Program<'_>,
     locks: Locks<'_, '_>,
+    busy: &mut Option<Watchdog<'c>>,
 ) -> Result<Ending, Refusal> {
     let services = cx.services;
     let pool = &services.scripts.pool;
@@ -115,7 +117,7 @@ async fn attempt(
                 },
                 reply_bytes_max: REPLY_BYTES_MAX,
             };
-            attempt = Attempt::new(cx, program, locks);
+            attempt = Attempt::new(cx, program, locks, busy.take());
             answer = lease.interpreter.run(call, &mut attempt).await;
             lease.give_back();
         }
@@ -123,13 +125,14 @@ async fn attempt(
             let mut lease = pool.lease_sandbox(cx.session.worker).await;
             let settings = &services.settings;
             let call = wasm::Call { module, function, arguments, keys, protocol, settings };
-            attempt = Attempt::new(cx, program, locks);
+            attempt = Attempt::new(cx, program, locks, busy.take());
             // Boxed, so that the future of a Lua script does not grow by that of a command.
             answer = Box::pin(lease.sandbox.run(call, &mut attempt)).await;
             lease.give_back();
         }
     }
-    let (stop, mut buffers) = attempt.finish();
+    let (stop, mut buffers, watchdog) = attempt.finish();
+    *busy = watchdog.filter(|_| matches!(stop, Some(CONFLICT | NEEDS_ALL_KEYS)));
 
     // A SELECT lasts only as long as the script.
     cx.session.keyspace = keyspace;
