@@ -4,3 +4,5 @@ mod modules;
 #[cfg(test)]
 mod reference;
 pub(crate) mod studio;
+#[cfg(test)]
+mod tests;

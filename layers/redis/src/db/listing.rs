@@ -145,7 +145,8 @@ mod tests {
         let store = Store::new(ferrokit_engines::open(&host, "hybridlog:db").unwrap(), &host.env);
         let mut tally = Tally::default();
         let mut db = store.db(KeyspaceId(0), ClientId::default(), &mut tally);
-        (0..=255).for_each(|number| host.wait(db.set(&[number], b"value", None)).unwrap());
+        (0..=255)
+            .for_each(|number| _ = host.wait(db.put_stored(&[number], b"value", None)).unwrap());
 
         let mut empty = Listing::begin();
         host.wait(empty.next_keys(&store, KeyspaceId(1), 1, &mut |_, _| {})).unwrap();

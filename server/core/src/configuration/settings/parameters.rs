@@ -17,7 +17,7 @@ use crate::configuration::config::AppendFsync;
 /// The largest limit of an argument or a request: offsets within a request have 32 bits.
 const REQUEST_BYTES_MAX: u64 = (4 << 30) - 1;
 
-crate::parameter_table! {
+super::table::parameter_table! {
     Values, |settings| settings.values;
 
     /// The TCP port; 0 takes a free one, or none if there is a tls-port or a unixsocket.

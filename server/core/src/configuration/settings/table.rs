@@ -84,7 +84,7 @@ macro_rules! parameter_table {
                 name: $name,
                 aliases: &[$($alias,)*],
                 doc: $doc.trim_ascii(),
-                audience: $crate::parameter_table!(@audience $($audience)?),
+                audience: $crate::configuration::settings::table::parameter_table!(@audience $($audience)?),
                 change: $crate::configuration::settings::change::Change::$change $(($subsystem))?,
                 value: |$settings| &$place.$field,
             },
@@ -92,12 +92,14 @@ macro_rules! parameter_table {
     };
 }
 
+pub use parameter_table;
+
 /// Adds the parameters of a feature to every program that has the feature. The first line names a trait
 /// for [`Settings`], and its method, which returns their values.
 #[macro_export]
 macro_rules! parameters {
     ($trait:ident::$method:ident; $($rows:tt)+) => {
-        $crate::parameter_table!(Parameters, |settings| settings.$method(); $($rows)+);
+        $crate::configuration::settings::table::parameter_table!(Parameters, |settings| settings.$method(); $($rows)+);
 
         $crate::configuration::settings::table::submit!($crate::configuration::settings::table::Table {
             name: stringify!($method),
