@@ -29,6 +29,8 @@ def wait_for_samples(server: Server, count: int) -> None:
 def check_tabs(bench: Bench) -> None:
     for product, program in bench.both().items():
         with bench.serving(program, "--slowlog-log-slower-than", "0") as server:
+            # A slow start leaves many entries of the wait for it.
+            server.ask("SLOWLOG", "RESET")
             for number in range(40):
                 server.ask("SET", f"key:{number}", HOSTILE)
             server.ask("CONFIG", "SET", "slowlog-log-slower-than", 10**9)
