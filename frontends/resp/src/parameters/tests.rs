@@ -1,5 +1,5 @@
 use ferrokit_server_core::configuration::settings::unsupported::UNSUPPORTED;
-use ferrokit_server_core::configuration::settings::{Row, rows};
+use ferrokit_server_core::configuration::settings::{Row, Settings, rows};
 
 /// All parameters of Redis 7.2, as CONFIG GET lists them, and those that only a file has.
 const OF_REDIS: &str = "
@@ -60,4 +60,39 @@ fn every_parameter_of_redis_acts_or_has_a_reason_why_it_does_not() {
             UNSUPPORTED.iter().any(|it| it.names().any(|it| it == name) && !it.why.is_empty());
         assert!(acts != has_reason, "{name}: {acts} {has_reason}");
     }
+}
+
+/// The core tries random lines, but only on its own table.
+#[test]
+fn each_parameter_is_read_back_as_it_was_rewritten() {
+    let values = [
+        "yes",
+        "no",
+        "1",
+        "1 2",
+        "48",
+        "2mb",
+        "300k",
+        "a$K",
+        r#""""#,
+        r##""é #'x""##,
+        "h:1",
+        "a*=redact",
+    ];
+    let mut accepted = 0;
+    for line in
+        rows().flat_map(Row::names).flat_map(|name| values.map(|value| format!("{name} {value}")))
+    {
+        let settings = Settings::default();
+        if settings.read("a.conf", &line).is_err() {
+            continue;
+        }
+        accepted += 1;
+        for (file, old) in [("a.conf", line.as_str()), ("a.toml", "")] {
+            let again = Settings::default();
+            again.read(file, &settings.rewritten(file, old).unwrap()).unwrap();
+            assert_eq!(again.all(), settings.all(), "{line} in {file}");
+        }
+    }
+    assert!(accepted > rows().count(), "{accepted}");
 }
