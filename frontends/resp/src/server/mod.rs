@@ -156,7 +156,13 @@ impl Server {
     ///
     /// # Errors
     /// Those of [`KvEngine::close`].
-    pub fn shutdown(self) -> Result<()> {
+    pub fn shutdown(mut self) -> Result<()> {
         self.core.shutdown()
     }
+}
+
+/// Stops the workers, and leaves the engine open.
+impl Drop for Server {
+    // The core does that. This implementation is part of the public API.
+    fn drop(&mut self) {}
 }

@@ -210,7 +210,7 @@ impl Server {
     ///
     /// # Errors
     /// Those of [`ferrokit_engine::KvEngine::close`].
-    pub fn shutdown(mut self) -> Result<()> {
+    pub fn shutdown(&mut self) -> Result<()> {
         self.stop_workers();
         self.services.persistence.close_engine()
     }

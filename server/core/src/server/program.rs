@@ -106,7 +106,7 @@ fn serve(program: &dyn Program, line: &cli::CommandLine, modules: Vec<Module>) -
         Signals::new().map_err(|error| Error::io("server.signals", error))?
     };
     let mut supervisor = Supervisor::new(&config.settings, &host)?;
-    let server = Server::begin(&host, &config, program, modules, None)?;
+    let mut server = Server::begin(&host, &config, program, modules, None)?;
     let opening = opened(&server, &supervisor, &mut signals, &config.logs);
     if let Some(reason) = runtime.block_on(opening)? {
         tracing::info!(reason, "stopping before the engine is open");

@@ -43,6 +43,9 @@ pub fn index_of(name: &str) -> usize {
 /// The values of each table.
 pub(super) struct FeatureValues(Vec<AnyValues>);
 
+// Each value is replaced in one step, so a panic leaves none half written.
+impl std::panic::UnwindSafe for FeatureValues {}
+
 impl Default for FeatureValues {
     fn default() -> Self {
         Self(TABLES.iter().map(|table| (table.defaults)()).collect())
