@@ -9,7 +9,7 @@
 //!
 //! | room | subject |
 //! |---|---|
-//! | `system` | the process: allocator, descriptors, clocks |
+//! | `system` | the process: allocator, the pool, descriptors, clocks |
 //! | `configuration` | all parameters, the command line, the log |
 //! | `statistics` | counters, times of commands, the slow log |
 //! | `access` | users and their permissions, ACL LOG, the audit log |
