@@ -28,7 +28,7 @@ const MTU: usize = 1500;
 #[expect(clippy::disallowed_methods, reason = "a setting of the kernel, not an engine's file")]
 pub(super) fn isolate() -> Result<()> {
     if unshare_network(false).is_err() {
-        // Who is not root needs a user namespace, too.
+        // A user other than root needs a user namespace, too.
         let failed = |error| failure(format!("{NEEDED}: {error}"));
         let user = rustix::process::geteuid().as_raw();
         unshare_network(true).map_err(failed)?;

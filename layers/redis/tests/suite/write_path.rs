@@ -41,7 +41,7 @@ fn no_data_type_locks_or_commits_by_itself() {
     }
 }
 
-/// A data type describes what it does, and the write path decides who needs that. The exceptions answer
+/// A data type describes what it does, and the write path picks the readers. The exceptions answer
 /// differently for a shared key, because regions could not merge what Redis does.
 #[test]
 fn no_data_type_asks_for_the_readers_of_its_key() {

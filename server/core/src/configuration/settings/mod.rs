@@ -75,7 +75,7 @@ pub struct Row {
     pub value: fn(&Settings) -> &dyn ParameterValue,
 }
 
-/// Who may know a value.
+/// The users that may know a value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Audience {
     /// No log and no error shows it.

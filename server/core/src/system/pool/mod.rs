@@ -115,7 +115,7 @@ impl Pool {
         threads.into_iter().for_each(|thread| _ = thread.join());
     }
 
-    /// Blocks until a lane has no blocking function, but no longer than `patience`.
+    /// Blocks until a lane has no blocking function, for at most `patience`.
     pub(crate) fn drain(&self, lane: Lane, patience: Duration) {
         let Some(queue) = lock(&self.queues).get(&lane).cloned() else { return };
         let queue = lock(&queue);
