@@ -79,8 +79,7 @@ async fn remove(list: &mut Collection<'_>, rank: usize) -> Result<&'static str> 
         Deque::pop(list, end, 1, &mut |_| {}).await?;
         return Ok(if rank == 0 { "lpop" } else { "rpop" });
     }
-    let placeholder = describe_placeholder(list, rank);
-    list.describe_command("lrem", &[Item::Argument(b"1"), Item::Argument(&placeholder)]);
+    list.describe_by_reading(|list| Box::pin(describe_removal(list, rank))).await?;
     Deque::remove_range(list, rank..rank + 1).await?;
     Ok("lrem")
 }
@@ -90,6 +89,12 @@ async fn describe_insert(list: &mut Collection<'_>, rank: usize, value: &[u8]) -
     let pivot = describe_placeholder(list, rank);
     described::insert(list, (End::Front, &pivot), rank, value);
     describe_passing_value(list, rank + 1, &next);
+    Ok(())
+}
+
+async fn describe_removal(list: &mut Collection<'_>, rank: usize) -> Result<()> {
+    let placeholder = describe_placeholder(list, rank);
+    list.describe_command("lrem", &[Item::Argument(b"1"), Item::Argument(&placeholder)]);
     Ok(())
 }
 

@@ -102,8 +102,10 @@ impl Group {
     /// Saves the new position of a group, and describes it.
     pub(super) async fn advance(self, stream: &mut Collection<'_>, name: &[u8]) -> Result<()> {
         self.save(stream, name).await?;
-        let state = State::of(stream)?;
-        stream.describe_with(|out| steps::move_group(out, &state, name, self));
+        if stream.is_described() {
+            let state = State::of(stream)?;
+            stream.describe_with(|out| steps::move_group(out, &state, name, self));
+        }
         Ok(())
     }
 
