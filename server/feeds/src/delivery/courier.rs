@@ -18,11 +18,10 @@ use super::assignment::{Assignment, Ending, GATE_PERIOD};
 use super::parent::Parent;
 use super::remote::Remote;
 use super::retry::{Blame, Failure, Retries};
-use super::step::Step;
-use crate::pipelines::transform::{Transform, Verdict};
+use super::step::{BATCH_BYTES, Step};
+use super::transformer::{Judged, Transformer};
+use crate::pipelines::transform::Verdict;
 
-/// Half of what Kafka takes in one request by default, since JSON adds to it.
-const BATCH_BYTES: usize = 512 << 10;
 /// An idle courier looks so often for a change of its source that wakes no waiter, such as a trim.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 const GAP_ADVICE: &str = "PIPELINE.REWIND or ONGAP CONTINUE accepts the loss";
@@ -40,7 +39,7 @@ struct Courier<'c> {
     group: Vec<u8>,
     retries: Retries<'c>,
     /// These two are made at their first use, where a failure is reported and retried.
-    transform: Option<Transform>,
+    transformer: Option<Transformer>,
     sink: Option<Box<dyn Sink>>,
     remote: Option<Remote<'c>>,
 }
@@ -51,7 +50,7 @@ impl<'c> Courier<'c> {
             assignment,
             group: assignment.definition.group(),
             retries: Retries::new(&assignment.definition),
-            transform: None,
+            transformer: None,
             sink: None,
             remote: assignment.services.cluster.as_ref().map(|it| Remote::new(assignment, it)),
         }
@@ -116,15 +115,16 @@ impl<'c> Courier<'c> {
             let why = format!("entries of the source were removed unread: {}", step.lost);
             return Err(Failure::other(&format!("{why}; {GAP_ADVICE}")));
         }
-        for entry in backlog.into_iter().flat_map(|backlog| backlog.entries) {
-            if let Some(parent) = self.parent_of(&entry) {
-                // The part that it names may in turn wait for the entries before it.
-                if !step.originals.is_empty() {
-                    break;
-                }
-                self.await_parent(&parent).await?;
-            }
-            match self.add(&mut step, entry).await {
+        let mut entries = backlog.map(|backlog| backlog.entries).unwrap_or_default();
+        let Some((first, later)) = entries.split_first() else { return Ok(step) };
+        if let Some(parent) = self.parent_of(first) {
+            self.await_parent(&parent).await?;
+        }
+        // The part that a later marker names may in turn wait for the entries before it.
+        let unmarked = later.iter().take_while(|entry| self.parent_of(entry).is_none()).count();
+        entries.truncate(1 + unmarked);
+        for (entry, verdict) in self.judge(entries).await? {
+            match self.add(&mut step, entry, verdict) {
                 Err(failure) if step.originals.is_empty() => return Err(failure),
                 // The entries before it are delivered first.
                 Err(_) => break,
@@ -179,9 +179,10 @@ impl<'c> Courier<'c> {
     }
 
     /// Fails if the entry fails for good, and the pipeline has no stream for that.
-    async fn add(&mut self, step: &mut Step, entry: StreamEntry) -> Result<(), Failure> {
+    fn add(&self, step: &mut Step, entry: StreamEntry, verdict: Verdict) -> Result<(), Failure> {
         let Assignment { definition, source, .. } = self.assignment;
-        match self.judge(&entry).await? {
+        let condemned = self.retries.condemned.as_ref().filter(|(id, _)| *id == entry.id);
+        match condemned.map_or(verdict, |(_, error)| Verdict::Fail(error.clone())) {
             Verdict::Keep => step.add_result(entry.clone()),
             Verdict::Drop => {}
             Verdict::Replace(fields) => step.add_result(StreamEntry { id: entry.id, fields }),
@@ -198,21 +199,17 @@ impl<'c> Courier<'c> {
         Ok(())
     }
 
-    async fn judge(&mut self, entry: &StreamEntry) -> Result<Verdict, Refusal> {
+    async fn judge(&mut self, entries: Vec<StreamEntry>) -> Result<Judged, Refusal> {
         let Assignment { services, definition, .. } = self.assignment;
-        if let Some((_, error)) = self.retries.condemned.as_ref().filter(|it| it.0 == entry.id) {
-            return Ok(Verdict::Fail(error.clone()));
-        }
-        let Some(function) = &definition.function else { return Ok(Verdict::Keep) };
-        let transform = match &mut self.transform {
-            Some(transform) => transform,
-            absent => {
-                absent.insert(Transform::new(function, &services.settings, &services.scripts)?)
-            }
+        let Some(code) = &definition.function else {
+            return Ok(entries.into_iter().map(|entry| (entry, Verdict::Keep)).collect());
         };
-        let clock = &*services.host.env.clock;
-        ferrokit_redis::pace::pause(clock).await;
-        transform.apply(entry, &services.settings, &services.scripts, clock).await
+        // After a failure, the next attempt starts another one.
+        let start = || Transformer::start(services, definition, code);
+        let transformer = self.transformer.take().map_or_else(start, Ok)?;
+        let judged = transformer.judge(entries).await?;
+        self.transformer = Some(transformer);
+        Ok(judged)
     }
 
     /// `None` if the courier is stopped.

@@ -8,6 +8,7 @@
 //! | `supervisor` | begins and ends the couriers, and measures the lag |
 //! | `courier` | the loop of one courier: read, transform, send, commit |
 //! | `assignment` | what a courier asks of the server: permissions, durability, the commit |
+//! | `transformer` | runs the function on another thread |
 //! | `step` | one batch on its way |
 //! | `retry` | what follows a failure |
 //! | `remote` | a stream in another slot |
@@ -19,6 +20,7 @@ mod remote;
 mod retry;
 mod step;
 mod supervisor;
+mod transformer;
 
 use std::ops::Deref;
 use std::sync::Arc;

@@ -6,6 +6,8 @@ use ferrokit_sinks::Message;
 use crate::pipelines::definition::{Definition, Target};
 use crate::pipelines::{sources, targets};
 
+/// Half of what Kafka takes in one request by default, since JSON adds to it.
+pub(super) const BATCH_BYTES: usize = 512 << 10;
 /// The field whose value is the key of a message.
 const KEY_FIELD: &[u8] = b"key";
 
@@ -48,7 +50,7 @@ impl Step {
     }
 
     pub(super) fn add_result(&mut self, result: StreamEntry) {
-        self.bytes += bytes_of(&result);
+        self.bytes += bytes_of(&result.fields);
         self.results.push(result);
     }
 
@@ -63,7 +65,7 @@ impl Step {
             fields.push(([b"entry.".as_slice(), name].concat(), value.clone()));
         }
         let letter = StreamEntry { id: entry.id, fields };
-        self.bytes += bytes_of(&letter);
+        self.bytes += bytes_of(&letter.fields);
         self.dead_letters.push(letter);
     }
 
@@ -97,6 +99,6 @@ fn key_of(entry: &StreamEntry) -> Option<Vec<u8>> {
     entry.fields.iter().find(|(name, _)| name == KEY_FIELD).map(|(_, value)| value.clone())
 }
 
-fn bytes_of(entry: &StreamEntry) -> usize {
-    entry.fields.iter().map(|(name, value)| name.len() + value.len()).sum()
+pub(super) fn bytes_of(fields: &[(Vec<u8>, Vec<u8>)]) -> usize {
+    fields.iter().map(|(name, value)| name.len() + value.len()).sum()
 }

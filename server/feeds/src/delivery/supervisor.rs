@@ -24,7 +24,6 @@ const PERIOD: Duration = Duration::from_millis(200);
 const PERIOD_WHILE_ENDING: Duration = Duration::from_millis(2);
 const PERIOD_AFTER_FAILURE: Duration = Duration::from_secs(10);
 
-/// Apart from all other work, because pipelines run the code of users.
 const COURIERS: Lane = Lane::new("ferrokit-pipeline", 8);
 
 pub(crate) async fn supervise(services: Arc<PipelineServices>, stop: Stop) {

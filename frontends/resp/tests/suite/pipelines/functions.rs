@@ -97,3 +97,25 @@ fn a_result_that_the_engine_cannot_hold_becomes_a_dead_letter() {
     assert_eq!(drained(client, "out"), numbered([1, 3]));
     assert_eq!(entries(client, "dead").len(), 1);
 }
+
+#[test]
+fn a_long_call_of_the_library_holds_up_no_writer_and_no_other_pipeline() {
+    let server = TestServer::on("memory:");
+    let client = &mut server.client();
+    order(client, "CONFIG SET pipeline-lua-time-limit 1000000000");
+    let backtracking = "return ('x'):rep(20000):match('(.*)@') == nil";
+    with_function(client, "PIPELINE.CREATE p FROM in TO STREAM out", backtracking);
+    for n in 0..4 {
+        let create = format!("PIPELINE.CREATE p{n} FROM in{n} TO STREAM out{n}");
+        with_function(client, &create, "return true");
+    }
+    add(client, "in", 1..=1);
+    for len in 1..=5 {
+        for n in 0..4 {
+            add(client, &format!("in{n}"), len..=len);
+            let is_delivered = || entries(client, &format!("out{n}")) == numbered(1..=len);
+            ferrokit_testing::until("the entry is delivered", is_delivered);
+        }
+    }
+    assert!(entries(client, "out").is_empty(), "the others have waited for the long call");
+}

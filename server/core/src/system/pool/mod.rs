@@ -37,6 +37,7 @@ pub struct Lane {
     /// Also the name of its threads.
     name: &'static str,
     threads_max: usize,
+    spreads: bool,
 }
 
 impl Lane {
@@ -45,7 +46,13 @@ impl Lane {
 
     pub const fn new(name: &'static str, threads_max: usize) -> Self {
         assert!(threads_max > 0);
-        Self { name, threads_max }
+        Self { name, threads_max, spreads: false }
+    }
+
+    /// For futures that may block after all. They share a thread only when the lane is full.
+    #[must_use]
+    pub const fn spreading(self) -> Self {
+        Self { spreads: true, ..self }
     }
 
     fn log_panic(self) {
@@ -127,7 +134,9 @@ impl Pool {
         let stopping = || io::Error::other("the server is shutting down");
         let mut lanes = lock(&self.executors);
         let executors = lanes.as_mut().ok_or_else(stopping)?.entry(lane).or_default();
-        while executors.len() < self.cores.clamp(1, lane.threads_max) {
+        let taken = executors.iter().filter(|it| Arc::strong_count(&it.tasks) > 1).count();
+        let wanted = if lane.spreads { taken + 1 } else { self.cores };
+        while executors.len() < wanted.clamp(1, lane.threads_max) {
             executors.push(Executor::start(&self.env, lane)?);
         }
         let idlest = executors.iter().min_by_key(|it| Arc::strong_count(&it.tasks));

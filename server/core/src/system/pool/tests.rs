@@ -49,6 +49,15 @@ fn a_full_lane_queues_its_own_calls_and_skips_the_stopped_ones() {
 }
 
 #[test]
+fn a_blocked_future_holds_up_no_other_in_a_spreading_lane() {
+    let pool = Pool::new(&Env::system(), 1);
+    let lane = TWO.spreading();
+    let _holder = pool.spawn(lane, async |stop: Stop| block_on(stop.requested())).unwrap();
+    let mut other = pool.spawn(lane, async |_| ()).unwrap();
+    ferrokit_testing::until("the other future has run", || other.reap());
+}
+
+#[test]
 fn a_panic_fails_only_its_task() {
     let pool = pool();
     assert!(block_on(pool.spawn::<()>(ONE, async |_| panic!("planted")).unwrap()).is_err());
