@@ -20,8 +20,10 @@ const ATTEMPTS: usize = 2;
 
 /// Each copy needs room for a checkpoint. Further ones wait, while their links send heartbeats.
 pub const COPIES: Lane = Lane::new("ferrokit-copy", 8);
+/// A checkpoint that is read at the pace of a link must not hold up the other copies.
+pub const SEEDS: Lane = Lane::new("ferrokit-seed", 8);
 
-/// Its calls block, so they belong in the lane [`COPIES`].
+/// Its calls block, so they belong in the lane [`COPIES`] or [`SEEDS`].
 pub struct Frozen<'p> {
     persistence: &'p Persistence,
     paths: CheckpointPaths,

@@ -22,7 +22,7 @@ use crate::commands::seams::{Assembly, Program};
 use crate::configuration::config::Config;
 use crate::configuration::settings::paths::absolute;
 use crate::network::listening::{Listening, takes_free_port};
-use crate::persistence::frozen::COPIES;
+use crate::persistence::frozen::{COPIES, SEEDS};
 use crate::persistence::opening::{Opening, Wrap};
 use crate::persistence::setups::take_setups;
 use crate::system::allocator;
@@ -239,6 +239,7 @@ impl Server {
         // A stopped copy still has to remove its checkpoint.
         let patience = Duration::from_secs(self.services.settings.shutdown_timeout.get_unsigned());
         self.services.pool.drain(COPIES, patience);
+        self.services.pool.drain(SEEDS, patience);
         if let Some(metrics) = self.metrics.take() {
             metrics.stop();
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ferrokit_server_core::persistence::frozen::{COPIES, Frozen};
+use ferrokit_server_core::persistence::frozen::{Frozen, SEEDS};
 use ferrokit_storage::OpenMode;
 use ferrokit_storage::atomic_file::join;
 use tokio::sync::mpsc;
@@ -38,7 +38,7 @@ pub(super) async fn send(
     let (sender, mut parts) = mpsc::channel(2);
     let shared = Arc::clone(services);
     let client = outlet.replica.client.id;
-    let reading = services.pool.spawn_blocking(COPIES, move |_| {
+    let reading = services.pool.spawn_blocking(SEEDS, move |_| {
         let frozen = Frozen::begin(&shared.persistence, client)?;
         frozen.take()?;
         read_directory(&shared, &frozen.path, "", &sender)
