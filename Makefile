@@ -171,6 +171,9 @@ redis-suite: $(SERVER) ## Redis' own tests, on hybridlog
 redis-suite-lite: $(LITE_SERVER) ## the same against the server without modules and features
 	scripts/redis-suite --server $(LITE_SERVER) --jobs 4 --engine hybridlog
 
+lite-beside-full: $(SERVER) $(LITE_SERVER) ## the lite server as a replica and a successor of the full one
+	scripts/lite-beside-full --server $(SERVER) --lite $(LITE_SERVER)
+
 redis-suite-engines: $(SERVER) ## the quicker of those tests, on memory, lsm and dash
 	scripts/redis-suite --server $(SERVER) --jobs 4 --quick --engine memory
 	scripts/redis-suite --server $(SERVER) --jobs 4 --quick --engine lsm

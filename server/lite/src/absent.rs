@@ -1,14 +1,12 @@
-//! Refuses what needs a feature of the full server, and names that server.
+//! Refuses the commands, parameters and tools that need a feature of the full server, and names that server.
 
 use std::sync::Arc;
 
-use ferrokit_engine::{Error, KeyspaceId, Result};
+use ferrokit_engine::{Error, Result};
 use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::Refusal;
 use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::{Command, shown};
-use ferrokit_redis::{ClientId, Store, Tally};
-use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::seams::{Assembly, Feature, UNROUTED};
 use ferrokit_server_core::commands::tenancy::Scope;
@@ -16,9 +14,8 @@ use ferrokit_server_core::configuration::settings::table::submit;
 use ferrokit_server_core::configuration::settings::unsupported::{self, Unsupported, Weight};
 use ferrokit_server_core::configuration::settings::value::Problem;
 use ferrokit_server_core::configuration::settings::{Row, Settings, rows};
-use ferrokit_server_core::tenants::Catalog;
 
-const ADVICE: &str = "needs the full server, ferrokit-server";
+pub(crate) const ADVICE: &str = "needs the full server, ferrokit-server";
 
 const TOOLS: &str = "cli cluster-backup cluster-restore compare demo demo-cluster export graph-load import restore top";
 
@@ -86,10 +83,15 @@ pub(crate) fn install(assembly: &mut Assembly) -> Result<()> {
 
 /// Redis has these also outside a cluster, and clients probe with them.
 fn declare_cluster(assembly: &mut Assembly) {
-    const NAMES: &str = "cluster|addslots cluster|countkeysinslot cluster|failover cluster|forget \
-        cluster|getkeysinslot cluster|help cluster|info cluster|keyslot cluster|links cluster|meet \
-        cluster|myid cluster|myshardid cluster|nodes cluster|replicas cluster|replicate \
-        cluster|reset cluster|setslot cluster|shards cluster|slots";
+    const NAMES: &str = "cluster|addslots cluster|addslotsrange cluster|bumpepoch \
+        cluster|cancelslotmigrations cluster|count-failure-reports cluster|countkeysinslot \
+        cluster|delslots cluster|delslotsrange cluster|failover cluster|flushslot \
+        cluster|flushslots cluster|forget cluster|getkeysinslot cluster|getslotmigrations \
+        cluster|help cluster|info cluster|keyslot cluster|links cluster|meet cluster|migrateslots \
+        cluster|myid cluster|myshardid cluster|nodes cluster|purgeslots cluster|rebalance \
+        cluster|recover cluster|replicas cluster|replicate cluster|reset cluster|restoreslots \
+        cluster|saveconfig cluster|set-config-epoch cluster|setslot cluster|shards cluster|slaves \
+        cluster|slot-stats cluster|slots";
     const SUMMARY: &str = "Needs the full server.";
     let mut group = assembly.commands(Some(Scope::Server)).group("cluster", Categories::empty());
     group.container("cluster").summary(SUMMARY);
@@ -110,11 +112,6 @@ struct Absent {
 }
 
 impl Feature for Absent {
-    fn load(self: Arc<Self>, server: &Arc<Services>) -> Result<()> {
-        let Some(what) = server.host.wait(foreign_state(server.store())) else { return Ok(()) };
-        Err(Error::unsupported("server.start", format!("a store with {what} {ADVICE}")))
-    }
-
     fn check_change(&self, row: &Row, value: &[u8]) -> Result<(), Problem> {
         if lacks_parameter(row.name) && !value.eq_ignore_ascii_case(&self.defaults.show(row)) {
             return Err(format!("this parameter {ADVICE}").into());
@@ -129,24 +126,4 @@ impl Feature for Absent {
         let text = format!("ERR unknown command '{}': it {ADVICE}", shown(request.at(0)));
         Some(Refusal::Text(text.into()))
     }
-}
-
-/// What a store has that only the full server keeps up. A record that cannot be read does not count,
-/// because a server must start on a damaged store too.
-async fn foreign_state(store: &Store) -> Option<&'static str> {
-    let mut tally = Tally::default();
-    let mut db = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally);
-    let catalog = Catalog::default();
-    let has_tenants = catalog.load(store).await.is_ok()
-        && (catalog.count() > 0 || !catalog.removals().is_empty());
-    let is_of_region = store.has_region_record().await.unwrap_or(false)
-        || store.restored_region().await.is_ok_and(|record| record.is_some());
-    let kinds = [
-        (has_tenants, "tenants"),
-        (is_of_region, "the keys of a region"),
-        (store.shard_record().await.is_ok_and(|record| record.is_some()), "the slots of a cluster"),
-        (store.feeds().await.is_ok_and(|feeds| !feeds.is_empty()), "feeds"),
-        (db.records().await.is_ok_and(|records| !records.is_empty()), "indexes or pipelines"),
-    ];
-    kinds.into_iter().find_map(|(is_there, what)| is_there.then_some(what))
 }

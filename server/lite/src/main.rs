@@ -5,6 +5,7 @@
 #![deny(unsafe_code)]
 
 mod absent;
+mod foreign;
 
 use std::process::ExitCode;
 
@@ -40,7 +41,8 @@ impl Program for Lite {
     }
 
     fn install(&self, assembly: &mut Assembly) -> Result<()> {
-        ferrokit_server_replication::install(assembly);
+        let replication = ferrokit_server_replication::install(assembly);
+        foreign::install(assembly, &replication);
         absent::install(assembly)
     }
 }

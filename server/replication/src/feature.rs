@@ -87,7 +87,7 @@ impl Feature for Replicating {
 
     async fn info(&self, cx: &Context<'_>, section: &str, out: &mut Text) {
         match section {
-            "replication" => info::replication(cx, &self.replication, out),
+            "replication" => info::replication(cx, &self.replication, out).await,
             "stats" => info::stats(&self.replication, out),
             _ => {}
         }

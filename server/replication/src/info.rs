@@ -12,7 +12,7 @@ use crate::state::command_streams::Extent;
 use crate::state::records::Id;
 use crate::state::role::{LinkStatus, Phase};
 
-pub(crate) fn replication(cx: &Context<'_>, replication: &Replication, out: &mut Text) {
+pub(crate) async fn replication(cx: &Context<'_>, replication: &Replication, out: &mut Text) {
     let services = cx.services;
     let order = replication.role.order();
     let link = replication.role.link();
@@ -21,7 +21,7 @@ pub(crate) fn replication(cx: &Context<'_>, replication: &Replication, out: &mut
     out.section("Replication");
     out.field("role", if order.primary.is_some() { "slave" } else { "master" });
     if let Some(primary) = &order.primary {
-        of_replica(cx, replication, primary, &link, out);
+        of_replica(cx, replication, primary, &link, out).await;
     }
     of_replicas(replication, own_offset, out);
     let failover = match (&order.failover, &order.primary) {
@@ -78,7 +78,7 @@ fn of_command_streams(replication: &Replication, out: &mut Text) {
     }
 }
 
-fn of_replica(
+async fn of_replica(
     cx: &Context<'_>,
     replication: &Replication,
     primary: &Primary,
@@ -106,7 +106,8 @@ fn of_replica(
         out.field("master_link_error", error);
     }
     out.field("master_refused", u8::from(link.objection.is_some()));
-    out.field("slave_priority", replication.priority());
+    let is_fit = replication.hooks.check_fitness(services).await.is_ok();
+    out.field("slave_priority", if is_fit { replication.priority() } else { 0 });
     out.field("slave_read_only", 1);
     out.field(
         "replica_announced",

@@ -229,7 +229,10 @@ impl Db<'_> {
             }
             let copied = db.copy_entry(from).await?.ok_or(Refusal::NO_SUCH_KEY)?;
             let linked = match Kind::split(&copied.value) {
-                Some((Kind::Module(_), _)) if may_relink => Box::pin(db.linked_keys(from)).await?,
+                Some((Kind::Module(name), _)) => {
+                    db.store.types().check_rename(name)?;
+                    if may_relink { Box::pin(db.linked_keys(from)).await? } else { Vec::new() }
+                }
                 _ => Vec::new(),
             };
             if !is_inside && linked != locked {

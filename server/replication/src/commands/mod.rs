@@ -30,7 +30,7 @@ pub(crate) fn declare(commands: &mut Commands, replication: &Arc<Replication>) {
         .since("6.2.0");
     group
         .scoped(Scope::Server)
-        .immediate_with("psync", AtLeast(3), replication, syncs::psync)
+        .command_with("psync", AtLeast(3), replication, syncs::psync)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_ASYNC_LOADING | Flags::NO_MULTI)
         .summary("Makes this connection the link of a replica.")
         .arguments("replicationid:string offset:integer")

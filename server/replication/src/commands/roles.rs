@@ -68,6 +68,8 @@ pub(super) async fn replica_of(cx: &mut Context<'_>, replication: &Arc<Replicati
     let follows = primary.is_some();
     if follows {
         cx.services.store().check_replicable()?;
+    } else {
+        replication.hooks.check_fitness(cx.services).await?;
     }
     // Sentinel names its connection `sentinel-ID-cmd`.
     let name = cx.session.client.identity().name;

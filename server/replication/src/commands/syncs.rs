@@ -90,7 +90,7 @@ fn exchange_region_addresses(cx: &mut Context<'_>, replication: &Arc<Replication
 }
 
 /// `PSYNC id offset [FAILOVER | CATCHUP]`. A ferrokit replica names its position later, in a message.
-pub(super) fn psync(cx: &mut Context<'_>, replication: &Arc<Replication>) -> Outcome {
+pub(super) async fn psync(cx: &mut Context<'_>, replication: &Arc<Replication>) -> Outcome {
     let said = introduction(cx, replication);
     if said.wants_file {
         return Err(Refusal::text("ERR after REPLCONF rdb-only, send SYNC"));
@@ -110,6 +110,7 @@ pub(super) fn psync(cx: &mut Context<'_>, replication: &Arc<Replication>) -> Out
     let role = &replication.role;
     if cx.args.is(3, "failover") {
         cx.services.refuse_if_routed("PSYNC FAILOVER")?;
+        replication.hooks.check_fitness(cx.services).await?;
         if !role.is_replica() {
             return Err(Refusal::text("ERR PSYNC FAILOVER can't be sent to a master."));
         }

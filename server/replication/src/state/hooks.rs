@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use ferrokit_engine::Result;
-use ferrokit_module::Outcome;
+use ferrokit_module::{Outcome, Refusal};
 use ferrokit_protocol::{SlotSet, slot_of};
 use ferrokit_redis::Store;
 use ferrokit_server_core::clients::address::Address;
@@ -22,6 +22,7 @@ use super::role::Renewal;
 pub struct Hooks {
     pub shard: OnceLock<Weak<dyn ShardHooks>>,
     pub region: OnceLock<Weak<dyn RegionHooks>>,
+    pub fitness: OnceLock<Weak<dyn Fitness>>,
     /// This server can serve the tenants of a primary.
     pub takes_tenants: AtomicBool,
 }
@@ -35,9 +36,24 @@ impl Hooks {
         self.region.get()?.upgrade()
     }
 
+    /// Refuses the promotion of a replica that could not serve all that it holds.
+    pub(crate) async fn check_fitness(&self, server: &Services) -> Outcome {
+        let fitness = self.fitness.get().and_then(Weak::upgrade);
+        let Some(fitness) = fitness.filter(|_| server.role.is_replica()) else { return Ok(()) };
+        let lack = fitness.lack(server).await;
+        lack.map_or(Ok(()), |lack| Err(Refusal::Text(format!("ERR {lack}").into())))
+    }
+
     pub(crate) fn leads_region(&self) -> bool {
         self.region().is_some_and(|region| region.is_leading())
     }
+}
+
+/// A program may lack features whose data it gets from its primary.
+#[async_trait(?Send)]
+pub trait Fitness: Send + Sync {
+    /// Why this server cannot be the primary of its store.
+    async fn lack(&self, server: &Services) -> Option<String>;
 }
 
 /// The primary and its replicas are one shard of a cluster.

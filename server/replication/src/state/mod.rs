@@ -56,8 +56,8 @@ use self::stream::Stream;
 use crate::parameters::ReplicationSettings;
 
 /// Why a replica of an earlier release is refused.
-pub(crate) const NEEDS_UPGRADE: &str =
-    "this server has tenants, which the replica's version cannot hold: upgrade the replica";
+pub(crate) const NEEDS_UPGRADE: &str = "this server has or has had tenants, which the replica cannot \
+    hold: upgrade the replica to a current full server, ferrokit-server";
 const STALE: Refusal = Refusal::text(
     "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
 );

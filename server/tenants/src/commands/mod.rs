@@ -159,7 +159,9 @@ fn check_replicas(peers: &Peers) -> Outcome {
     for replica in peers.replication.replicas.all().iter().filter(|it| !it.takes_tenants) {
         let address = replica.address();
         if replica.is_ferrokit() {
-            let text = format!("ERR the replica {address} cannot hold tenants: upgrade it first");
+            let text = format!(
+                "ERR the replica {address} cannot hold tenants: upgrade it to a current ferrokit-server"
+            );
             return Err(Refusal::Text(text.into()));
         }
         tracing::warn!(replica = %address, "Redis and Valkey get only the default tenant");

@@ -1,7 +1,7 @@
 //! [`TypeRegistry`]: the types of modules that a store knows.
 
 use std::any::TypeId;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use ferrokit_protocol::refusal::{Refusal, Result};
 
@@ -53,15 +53,25 @@ impl Store {
         self
     }
 
+    /// Makes RENAME refuse a value whose type is not registered, because that may be linked to other
+    /// keys. All refusals of such values then end with the advice.
+    pub fn guard_unknown_types(&self, advice: &'static str) {
+        _ = self.types().advice.set(advice);
+    }
+
     /// The names of the registered types.
     pub fn type_names(&self) -> impl Iterator<Item = TypeName> {
-        self.types().0.iter().map(|registered| registered.name)
+        self.types().types.iter().map(|registered| registered.name)
     }
 }
 
 /// The registered types. They are few, and do not change while the store is shared.
 #[derive(Default, Clone)]
-pub(crate) struct TypeRegistry(Vec<Registered>);
+pub(crate) struct TypeRegistry {
+    types: Vec<Registered>,
+    /// See [`Store::guard_unknown_types`].
+    advice: OnceLock<&'static str>,
+}
 
 /// A registered type.
 #[derive(Clone)]
@@ -78,7 +88,7 @@ pub(crate) struct Registered {
 impl TypeRegistry {
     /// Returns the type of a stored value.
     pub(crate) fn named(&self, name: TypeName) -> Result<&Registered> {
-        self.0.iter().find(|it| it.name == name).ok_or_else(|| not_registered(name))
+        self.types.iter().find(|it| it.name == name).ok_or_else(|| self.not_registered(name))
     }
 
     /// Returns the type that can read a payload.
@@ -101,7 +111,7 @@ impl TypeRegistry {
 
     /// Whether a type is registered, and its payloads of that version are not another program's.
     pub(crate) fn knows(&self, name: TypeName, version: u16) -> bool {
-        self.0.iter().any(|it| it.name == name && version >= it.oldest_payload_version)
+        self.types.iter().any(|it| it.name == name && version >= it.oldest_payload_version)
     }
 
     /// Whether a payload of this type and version is a value without elements.
@@ -113,25 +123,32 @@ impl TypeRegistry {
 
     /// Fails unless `T` itself is registered. Another type of its name would misread the values.
     pub(crate) fn require<T: ValueType>(&self) -> Result<()> {
-        let is_registered = self.0.iter().any(|it| it.rust_type == TypeId::of::<T>());
-        if is_registered { Ok(()) } else { Err(not_registered(T::NAME)) }
+        let is_registered = self.types.iter().any(|it| it.rust_type == TypeId::of::<T>());
+        if is_registered { Ok(()) } else { Err(self.not_registered(T::NAME)) }
+    }
+
+    pub(crate) fn check_rename(&self, name: TypeName) -> Result<()> {
+        if self.advice.get().is_some() { self.named(name).map(drop) } else { Ok(()) }
+    }
+
+    #[cold]
+    fn not_registered(&self, name: TypeName) -> Refusal {
+        let mut text = format!("ERR the module of the value type '{name}' is not loaded");
+        text.extend(self.advice.get().map(|advice| format!(": {advice}")));
+        Refusal::Text(text.into())
     }
 
     fn add(&mut self, new: Registered) -> Result<(), RegisterTypeError> {
-        if self.0.iter().any(|it| it.name.as_bytes().eq_ignore_ascii_case(new.name.as_bytes())) {
+        if self.types.iter().any(|it| it.name.as_bytes().eq_ignore_ascii_case(new.name.as_bytes()))
+        {
             return Err(RegisterTypeError::NameTaken(new.name));
         }
         if new.payload_version > PayloadWriter::VERSION_MAX {
             return Err(RegisterTypeError::VersionTooHigh(new.name));
         }
-        self.0.push(new);
+        self.types.push(new);
         Ok(())
     }
-}
-
-#[cold]
-fn not_registered(name: TypeName) -> Refusal {
-    Refusal::Text(format!("ERR the module of the value type '{name}' is not loaded").into())
 }
 
 /// The methods of a [`ValueType`], for a trait object.

@@ -13,6 +13,8 @@ pub use self::absent::{Module, Sandbox, compile};
 pub use self::present::{Module, Sandbox, compile};
 use crate::configuration::settings::Settings;
 
+pub const IS_BUILT: bool = cfg!(feature = "wasm");
+
 /// One call of a function.
 pub struct Call<'c, I> {
     pub module: &'c Module,
