@@ -5,6 +5,8 @@
 
 use ferrokit_protocol::refusal::Result;
 
+use std::ops::Range;
+
 use super::Collection;
 use crate::concurrency::Boxed;
 use crate::db::described::push_removal;
@@ -86,6 +88,37 @@ impl Collection<'_> {
         if self.is_described() { describe(self).await } else { Ok(()) }
     }
 
+    /// Describes so many ranks at a time, until the description is too long.
+    #[cold]
+    pub(super) fn describe_ranks(
+        &mut self,
+        ranks: Range<usize>,
+        at_once: usize,
+        describe: for<'a> fn(&'a mut Collection<'_>, Range<usize>) -> Boxed<'a, ()>,
+    ) -> Boxed<'_, ()> {
+        Box::pin(async move {
+            for start in ranks.clone().step_by(at_once) {
+                describe(self, start..ranks.end.min(start + at_once)).await?;
+                if !self.is_described() {
+                    break;
+                }
+                self.store().pause().await;
+            }
+            Ok(())
+        })
+    }
+
+    /// Like [`describe_with`](Self::describe_with). The function gets `old` if a reader wants that.
+    #[inline]
+    pub(super) fn describe_with_old<T>(
+        &mut self,
+        old: Option<T>,
+        add: impl FnOnce(&mut Steps, Option<T>),
+    ) {
+        let old = old.filter(|_| self.wants_old_values());
+        self.describe_with(|out| add(out, old));
+    }
+
     /// Reads what a command is about to replace, if a reader wants that.
     #[inline]
     pub(crate) async fn read_old<'a, T: Default>(
@@ -112,6 +145,14 @@ impl Collection<'_> {
     /// Makes the commit record the whole value.
     pub(crate) fn describe_whole(&mut self) {
         self.draft.description.give_up();
+    }
+
+    /// Declares a step that no command of Redis repeats. The follower of a tap can only run commands,
+    /// so it needs the whole value.
+    pub(crate) fn describe_whole_for_tap(&mut self) {
+        if self.is_described() && self.store().readers().tap.is_some() {
+            self.describe_whole();
+        }
     }
 
     /// See [`Store::piece_bytes_max`](crate::Store::piece_bytes_max).

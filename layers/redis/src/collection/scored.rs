@@ -233,14 +233,7 @@ pub(crate) async fn put(
     if is_large(set) {
         SCORES.put(set, member, &pack(score)).await?;
     }
-    if set.is_described() {
-        let old = before.filter(|_| set.wants_old_values()).map(text_of);
-        set.describe_element(
-            "zadd",
-            Item::Scored(member, &text_of(score)),
-            (member, old.as_deref()),
-        );
-    }
+    describe_change(set, member, before, Some(score));
     Ok(())
 }
 
@@ -267,29 +260,30 @@ fn text_of(score: f64) -> Vec<u8> {
     text
 }
 
+/// A score of `None` stands for an absent member.
 #[inline]
-fn describe_removal(set: &mut Collection<'_>, member: &[u8], score: f64) {
-    if set.is_described() {
-        let old = set.wants_old_values().then(|| text_of(score));
-        set.describe_element("zrem", Item::Removed(member), (member, old.as_deref()));
-    }
+fn describe_change(set: &mut Collection<'_>, member: &[u8], old: Option<f64>, new: Option<f64>) {
+    set.describe_with_old(old, |out, old| {
+        let new = new.map(text_of);
+        let (command, element) = match &new {
+            Some(score) => ("zadd", Item::Scored(member, score)),
+            None => ("zrem", Item::Removed(member)),
+        };
+        match old {
+            Some(old) => out.add(command, &[], &[element, Item::Before(member, &text_of(old))]),
+            None => out.add(command, &[], &[element]),
+        }
+    });
 }
 
 /// Describes the removal of the members with these ranks, before it.
 #[cold]
 fn describe_removals<'a>(set: &'a mut Collection<'_>, ranks: Range<usize>) -> Boxed<'a, ()> {
     Box::pin(async move {
-        for taken in (0..ranks.len()).step_by(HELD_MEMBERS_MAX) {
-            let mut members = Vec::new();
-            let batch = window(ranks.clone(), End::Front, taken, HELD_MEMBERS_MAX);
-            let mut keep = |member: &[u8], score: f64| members.push((member.to_vec(), score));
-            visit_ranks(set, batch, End::Front, &mut keep).await?;
-            members.iter().for_each(|(member, score)| describe_removal(set, member, *score));
-            if !set.is_described() {
-                break;
-            }
-            set.store().pause().await;
-        }
+        let mut members = Vec::new();
+        let mut keep = |member: &[u8], score: f64| members.push((member.to_vec(), score));
+        visit_ranks(set, ranks, End::Front, &mut keep).await?;
+        members.iter().for_each(|(member, score)| describe_change(set, member, Some(*score), None));
         Ok(())
     })
 }
@@ -330,13 +324,16 @@ pub(crate) async fn remove(set: &mut Collection<'_>, member: &[u8]) -> Result<bo
     if is_large(set) {
         SCORES.remove(set, member).await?;
     }
-    describe_removal(set, member, score);
+    describe_change(set, member, Some(score), None);
     ORDER.remove(set, &key_of(member, score)).await
 }
 
 /// Removes the members with ranks that the set has.
 pub(crate) async fn remove_ranks(set: &mut Collection<'_>, ranks: Range<usize>) -> Result<()> {
-    set.describe_by_reading(|set| describe_removals(set, ranks.clone())).await?;
+    set.describe_by_reading(|set| {
+        set.describe_ranks(ranks.clone(), HELD_MEMBERS_MAX, describe_removals)
+    })
+    .await?;
     let ranks = ORDER.detach_within(set, ranks).await?;
     let in_table = if is_large(set) { ranks.len() } else { 0 };
     for taken in (0..in_table).step_by(HELD_MEMBERS_MAX) {
@@ -363,17 +360,20 @@ pub(crate) async fn take_ranks(
     from: End,
     visit: &mut VisitScored<'_>,
 ) -> Result<()> {
-    if ranks.len() != 1 || !is_large(set) || set.is_described() {
+    if ranks.len() != 1 || !is_large(set) {
         visit_ranks(set, ranks.clone(), from, visit).await?;
         return remove_ranks(set, ranks).await;
     }
     // A queue pops one member at a time, and saves a descent here.
     let mut taken = Bytes::new();
+    let mut old = None;
     let mut keep = |member: &[u8], score: f64| {
         visit(member, score);
         taken.extend_from_slice(member);
+        old = Some(score);
     };
     visit_ranks(set, ranks.clone(), from, &mut keep).await?;
+    describe_change(set, &taken, old, None);
     SCORES.remove(set, &taken).await?;
     ORDER.remove_each(set, ranks).await
 }

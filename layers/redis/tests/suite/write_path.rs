@@ -45,21 +45,14 @@ fn no_data_type_locks_or_commits_by_itself() {
 /// differently for a shared key, because regions could not merge what Redis does.
 #[test]
 fn no_data_type_asks_for_the_readers_of_its_key() {
-    let questions = [
-        "is_described(",
-        "is_recording(",
-        "wants_old_values(",
-        "is_shared(",
-        "has_shared_",
-        ".shares(",
-    ];
+    let of_recording = ["is_described(", "is_recording(", "wants_old_values(", ".readers("];
+    let of_sharing = ["is_shared(", "has_shared_", ".shares("];
     let exceptions = ["datatypes/streams", "datatypes/hyperloglogs.rs"];
     let mut sources = sources();
-    sources.retain(|it| {
-        it.path.starts_with("datatypes") && !exceptions.iter().any(|path| it.path.starts_with(path))
-    });
+    sources.retain(|it| it.path.starts_with("datatypes") || it.path.ends_with("scored.rs"));
     for source in sources {
-        for question in questions {
+        let is_exception = exceptions.iter().any(|path| source.path.starts_with(path));
+        for question in of_sharing.iter().filter(|_| !is_exception).chain(&of_recording) {
             assert!(!source.code.contains(question), "{:?} asks {question}", source.path);
         }
     }

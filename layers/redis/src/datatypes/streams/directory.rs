@@ -21,6 +21,7 @@ use super::groups::ConsumerName;
 use super::state::State;
 use super::{DIRECTORY, PENDING, notify, steps};
 use crate::collection::{Collection, End, Tree};
+use crate::concurrency::Boxed;
 use crate::layout::element::{Element, push_number};
 use crate::layout::stream_id::StreamId;
 
@@ -102,11 +103,19 @@ impl Group {
     /// Saves the new position of a group, and describes it.
     pub(super) async fn advance(self, stream: &mut Collection<'_>, name: &[u8]) -> Result<()> {
         self.save(stream, name).await?;
-        if stream.is_described() {
+        stream.describe_by_reading(|stream| self.describe_position(stream, name)).await
+    }
+
+    fn describe_position<'a>(
+        self,
+        stream: &'a mut Collection<'_>,
+        name: &'a [u8],
+    ) -> Boxed<'a, ()> {
+        Box::pin(async move {
             let state = State::of(stream)?;
             stream.describe_with(|out| steps::move_group(out, &state, name, self));
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     fn decode(mut value: &[u8]) -> Option<Self> {

@@ -138,10 +138,7 @@ async fn insert(
         entries::remove(stream, state, rank..rank + 1).await?;
     }
     entries::insert(stream, state, (rank, id), fields).await?;
-    // No command of Redis inserts an entry, and a follower can only run commands.
-    if stream.is_described() && stream.store().readers().tap.is_some() {
-        stream.describe_whole();
-    }
+    stream.describe_whole_for_tap();
     stream.describe_with(|out| steps::insert(out, id, fields));
     Ok(true)
 }

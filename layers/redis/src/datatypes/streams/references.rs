@@ -120,7 +120,7 @@ pub(super) async fn trim(
             if referrers.release(stream, id).await? {
                 entries::remove(stream, state, rank..rank + 1).await?;
                 removed += 1;
-                inner_ids.extend((rank > 0 && stream.is_described()).then_some(id));
+                stream.describe_with(|_| inner_ids.extend((rank > 0).then_some(id)));
             } else {
                 rank += 1;
             }

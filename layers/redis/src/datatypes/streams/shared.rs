@@ -237,12 +237,12 @@ pub(super) fn acknowledge<'a>(
             }
             stream.pace(done).await;
         }
-        if stream.is_shared() {
-            let first = State::of(stream)?.first_id.key();
-            let leading = [Item::Hidden(b"group", name), Item::Hidden(b"first", &first)];
-            for id in ends.into_values() {
-                stream.describe("xack", &leading, &[Item::Hidden(b"id", &id.key())]);
-            }
+        let first = State::of(stream)?.first_id.key();
+        let leading = [Item::Hidden(b"group", name), Item::Hidden(b"first", &first)];
+        for id in ends.into_values() {
+            stream.describe_for_merge(|out| {
+                out.add("xack", &leading, &[Item::Hidden(b"id", &id.key())])
+            });
         }
         Ok(())
     })
