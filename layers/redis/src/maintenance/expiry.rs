@@ -6,9 +6,9 @@
 //! round through a database finds no expiry, the database is skipped until a write sets one.
 //!
 //! While the observer is interested in expired keys, each expiry that is set or met becomes a
-//! *deadline*: a time in a heap and a watch on the key. If a deadline is due, the watch was not
+//! *deadline*: a time in a schedule and a watch on the key. If a deadline is due, the watch was not
 //! touched and the key is gone, the key has expired, and one notification is sent. Deadlines of
-//! keys that were written since are dropped when they are as many as the valid ones. The heap is
+//! keys that were written since are dropped when they are as many as the valid ones. The schedule is
 //! bounded; later sweeps find the expiries that did not fit.
 
 use ferrokit_engine::{Entry, KeyspaceId, UnixMillis};
@@ -194,8 +194,8 @@ mod tests {
         block_on(db.set(key.as_bytes(), b"value", Some(at))).unwrap();
     }
 
-    fn kept(store: &Store) -> (usize, usize) {
-        store.expiry_schedule().deadline_counts()
+    fn kept(store: &Store) -> usize {
+        store.expiry_schedule().deadline_count()
     }
 
     #[test]
@@ -203,24 +203,23 @@ mod tests {
         let store = store();
         (0..100).for_each(|number| set(&store, &format!("kept{number}"), 1000));
         (0..10 * OUTDATED_MIN as u64).for_each(|number| set(&store, "k", 1000 + number));
-        let (deadlines, known) = kept(&store);
+        let deadlines = kept(&store);
         assert!((101..=OUTDATED_MIN).contains(&deadlines), "{deadlines}");
-        assert_eq!(deadlines, known);
         // The valid deadlines must all be left.
         store.expiry_schedule().drop_outdated_deadlines(store.stripes());
-        assert_eq!(kept(&store), (101, 101));
+        assert_eq!(kept(&store), 101);
     }
 
     #[test]
     fn a_deadline_goes_with_the_key_that_is_evicted() {
         let store = store();
         (0..100).for_each(|number| set(&store, &format!("k{number}"), 1000));
-        assert_eq!(kept(&store), (100, 100));
+        assert_eq!(kept(&store), 100);
         let mut tally = Tally::default();
         for _ in 0..100 {
             let policy = EvictionPolicy::VolatileTtl;
             assert!(block_on(store.evict_one(policy, 5, &mut tally)).unwrap());
         }
-        assert!(kept(&store).0 <= 1, "{:?}", kept(&store));
+        assert!(kept(&store) <= 1, "{:?}", kept(&store));
     }
 }

@@ -4,8 +4,7 @@
 
 mod fields;
 
-use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -127,25 +126,22 @@ impl ExpirySchedule {
     pub(crate) fn wants_deadline(&self, keyspace: KeyspaceId, key: &[u8], at: UnixMillis) -> bool {
         let deadlines = self.deadlines();
         deadlines.by_time.len() < DEADLINES_MAX
-            && !deadlines.known.contains_key(&(keyspace, key.into(), at))
+            && !deadlines.by_time.contains_key(&(at, keyspace, key.into()))
     }
 
     pub(crate) fn count_expired(&self) {
         self.expired.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn pop_due(&self, now: UnixMillis) -> Option<Deadline> {
+    fn pop_due(&self, now: UnixMillis) -> Option<(Deadline, Arc<WatchFlag>)> {
         let mut deadlines = self.deadlines();
-        deadlines.by_time.peek().filter(|Reverse(first)| first.at <= now)?;
-        let Reverse(due) = deadlines.by_time.pop()?;
-        deadlines.known.remove(&(due.keyspace, due.key.clone(), due.at));
-        Some(due)
+        let due = deadlines.by_time.first_entry().filter(|first| first.key().0 <= now)?;
+        Some(due.remove_entry())
     }
 
     #[cfg(test)]
-    pub(crate) fn deadline_counts(&self) -> (usize, usize) {
-        let deadlines = self.deadlines();
-        (deadlines.by_time.len(), deadlines.known.len())
+    pub(crate) fn deadline_count(&self) -> usize {
+        self.deadlines().by_time.len()
     }
 
     #[cfg(test)]
@@ -163,12 +159,12 @@ pub(crate) struct Round {
     pub(crate) last: ExpiryFigures,
 }
 
-type DeadlineName = (KeyspaceId, Box<[u8]>, UnixMillis);
+type Deadline = (UnixMillis, KeyspaceId, Box<[u8]>);
 
 #[derive(Default)]
 struct Deadlines {
-    by_time: BinaryHeap<Reverse<Deadline>>,
-    known: HashMap<DeadlineName, Arc<WatchFlag>>,
+    /// Each with the flag of its watch.
+    by_time: BTreeMap<Deadline, Arc<WatchFlag>>,
     /// Keys that were evicted since outdated deadlines were last dropped.
     evicted: usize,
     /// The number of deadlines that were left then.
@@ -178,53 +174,15 @@ struct Deadlines {
 impl Deadlines {
     /// Drops the deadlines of keys that were written since.
     fn drop_outdated(&mut self, stripes: &Stripes) {
-        let Self { by_time, known, .. } = self;
-        by_time.retain(|Reverse(deadline)| {
-            let Deadline { at, keyspace, key, flag } = deadline;
+        self.by_time.retain(|(_, keyspace, key), flag| {
             let is_outdated = flag.is_touched();
             if is_outdated {
                 stripes.unwatch(*keyspace, key, flag);
-                known.remove(&(*keyspace, key.clone(), *at));
             }
             !is_outdated
         });
-        by_time.shrink_to_fit();
-        known.shrink_to_fit();
-        self.left = by_time.len();
+        self.left = self.by_time.len();
         self.evicted = 0;
-    }
-}
-
-struct Deadline {
-    at: UnixMillis,
-    keyspace: KeyspaceId,
-    key: Box<[u8]>,
-    flag: Arc<WatchFlag>,
-}
-
-impl Deadline {
-    fn order(&self) -> (UnixMillis, KeyspaceId, &[u8]) {
-        (self.at, self.keyspace, &self.key)
-    }
-}
-
-impl PartialEq for Deadline {
-    fn eq(&self, other: &Self) -> bool {
-        self.order() == other.order()
-    }
-}
-
-impl Eq for Deadline {}
-
-impl PartialOrd for Deadline {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Deadline {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        self.order().cmp(&other.order())
     }
 }
 
@@ -262,8 +220,8 @@ impl Store {
         if deadlines.by_time.len() >= OUTDATED_MIN.max(2 * deadlines.left) {
             deadlines.drop_outdated(self.stripes());
         }
-        let name = (keyspace, key.into(), at);
-        if let Some(flag) = deadlines.known.get(&name) {
+        let deadline = (at, keyspace, key.into());
+        if let Some(flag) = deadlines.by_time.get(&deadline) {
             // The write has kept the expiry, so the deadline still holds.
             return flag.clear();
         }
@@ -271,9 +229,8 @@ impl Store {
             return;
         }
         let flag = Arc::default();
-        deadlines.known.insert(name, Arc::clone(&flag));
         self.stripes().watch(keyspace, key, &flag);
-        deadlines.by_time.push(Reverse(Deadline { at, keyspace, key: key.into(), flag }));
+        deadlines.by_time.insert(deadline, flag);
     }
 
     /// Records that a key was evicted: its deadline should be dropped before it is due.
@@ -328,16 +285,13 @@ impl Store {
     #[cold]
     fn is_deadline_due(&self) -> bool {
         let now = self.now();
-        self.expiry_schedule()
-            .deadlines()
-            .by_time
-            .peek()
-            .is_some_and(|Reverse(first)| first.at <= now)
+        let deadlines = self.expiry_schedule().deadlines();
+        deadlines.by_time.keys().next().is_some_and(|(at, ..)| *at <= now)
     }
 
     /// Removes the earliest deadline and its watch, if it has passed.
     pub(crate) fn take_due_key(&self) -> Option<DueKey> {
-        let Deadline { keyspace, key, flag, .. } = self.expiry_schedule().pop_due(self.now())?;
+        let ((_, keyspace, key), flag) = self.expiry_schedule().pop_due(self.now())?;
         self.stripes().unwatch(keyspace, &key, &flag);
         Some(DueKey { keyspace, key, was_written: flag.is_touched() })
     }
