@@ -5,11 +5,11 @@
 //! place among the changes of its key. Only the beginning and the end are stored: a cursor means
 //! nothing to another engine, so the sweep begins again after a restart or a failover.
 
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ferrokit_engine::{Entry, SweepCursor};
+use ferrokit_primitives::lock;
 use ferrokit_protocol::refusal::Result;
 
 use super::reading::read_progress;
@@ -145,7 +145,7 @@ impl Store {
         let bytes_max = self.bytes_max_of_each_feed();
         let groups = lagging_groups(&mut stream, feed.options.max_len, bytes_max).await?;
         let now = self.env().clock.monotonic();
-        let mut awaited = open.counters.awaited.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut awaited = lock(&open.counters.awaited);
         awaited.retain(|id, _| groups.contains(&Some(*id)));
         for id in groups.iter().flatten() {
             awaited.entry(*id).or_insert(now);

@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 
 use ferrokit_engine::{Error, ErrorKind};
+use ferrokit_primitives::Fields;
 use ferrokit_protocol::refusal::Result;
 
 pub(crate) const RECORDS_KEY: &[u8] = b"records";
@@ -45,23 +46,18 @@ pub fn encode(records: &Records) -> Vec<u8> {
 pub fn decode(entry: &[u8]) -> Result<Records> {
     let mut records = Records::new();
     let mut rest = match entry {
-        [] => entry,
-        [FORMAT, rest @ ..] => rest,
+        [] => Fields(entry),
+        [FORMAT, rest @ ..] => Fields(rest),
         _ => {
             let why = "a newer version has written the records";
             return Err(Error::new(ErrorKind::VersionTooNew, OPERATION, why).into());
         }
     };
     while !rest.is_empty() {
-        let record = take_field(&mut rest).zip(take_field(&mut rest));
+        let record = rest.string().zip(rest.string());
         let damaged = || Error::new(ErrorKind::Corruption, OPERATION, "the records are damaged");
         let (name, value) = record.ok_or_else(damaged)?;
         records.insert(name.to_vec(), value.to_vec());
     }
     Ok(records)
-}
-
-fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let len = u32::from_le_bytes(bytes.split_off(..4)?.try_into().ok()?);
-    bytes.split_off(..len as usize)
 }

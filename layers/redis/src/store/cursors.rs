@@ -10,10 +10,11 @@
 //! unknown number starts at the beginning, so that no client misses a key.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use ferrokit_engine::{Entry, KeyspaceId, ReadOptions, SweepCursor};
+use ferrokit_primitives::lock;
 use ferrokit_protocol::refusal::Result;
 
 use super::Store;
@@ -33,7 +34,7 @@ const IN_TABLE: u64 = 1 << 52;
 /// Where SCAN and RANDOMKEY continue.
 #[derive(Default)]
 pub(super) struct Cursors {
-    scans: ScanCursors,
+    scans: Mutex<Table>,
     random: Mutex<HashMap<KeyspaceId, SweepCursor>>,
 }
 
@@ -103,16 +104,6 @@ impl Table {
     }
 }
 
-/// The cursors of running scans.
-#[derive(Debug, Default)]
-pub(crate) struct ScanCursors(Mutex<Table>);
-
-impl ScanCursors {
-    fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Store {
     /// The number for a cursor from which a scan continues.
     pub(crate) fn number_of(&self, keyspace: KeyspaceId, cursor: SweepCursor) -> u64 {
@@ -122,7 +113,7 @@ impl Store {
         let seed = u64::from(keyspace.0);
         let hash = xxhash_rust::xxh3::xxh3_64_with_seed(cursor.as_bytes(), seed);
         let number = IN_TABLE | hash >> 12;
-        self.cursors.scans.table().insert(number, keyspace, cursor, self.env().clock.monotonic());
+        lock(&self.cursors.scans).insert(number, keyspace, cursor, self.env().clock.monotonic());
         number
     }
 
@@ -131,7 +122,7 @@ impl Store {
         if number & IN_TABLE == 0 {
             return Ok(short_cursor(number).unwrap_or_default());
         }
-        if let Some(saved) = self.cursors.scans.table().close(number) {
+        if let Some(saved) = lock(&self.cursors.scans).close(number) {
             let is_here = saved.keyspace == keyspace;
             return Ok(if is_here { saved.cursor.clone() } else { SweepCursor::start() });
         }
@@ -158,7 +149,7 @@ impl Store {
     /// Closes the cursors that were not used lately, and returns their numbers and records.
     pub(crate) fn take_idle_cursors(&self) -> Vec<(u64, Vec<u8>)> {
         let Some(then) = self.env().clock.monotonic().checked_sub(IDLE) else { return Vec::new() };
-        let mut table = self.cursors.scans.table();
+        let mut table = lock(&self.cursors.scans);
         let idle = table.idle(then);
         let record = |number| {
             let saved = table.close(number)?;
@@ -170,12 +161,12 @@ impl Store {
 
     /// The cursor from which RANDOMKEY continues.
     pub(crate) fn random_cursor(&self, keyspace: KeyspaceId) -> SweepCursor {
-        let cursors = self.cursors.random.lock().unwrap_or_else(PoisonError::into_inner);
+        let cursors = lock(&self.cursors.random);
         cursors.get(&keyspace).cloned().unwrap_or_default()
     }
 
     pub(crate) fn keep_random_cursor(&self, keyspace: KeyspaceId, next: Option<SweepCursor>) {
-        let mut cursors = self.cursors.random.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cursors = lock(&self.cursors.random);
         match next {
             Some(next) => cursors.insert(keyspace, next),
             None => cursors.remove(&keyspace),

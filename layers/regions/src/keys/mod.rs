@@ -32,9 +32,10 @@ mod showing;
 mod status;
 mod writing;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use ferrokit_engine::{KeyspaceId, WriteBatch};
+use ferrokit_primitives::lock;
 use ferrokit_redis::Refusal;
 use ferrokit_redis::shared::{Boxed, Commit, Replicator, SharedKeys};
 
@@ -87,7 +88,7 @@ impl Keys {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.queue)
     }
 }
 

@@ -2,9 +2,10 @@
 //!
 //! Neither side waits for an answer. Only the connection's buffers slow a sender down.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use ferrokit_primitives::lock;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
@@ -74,7 +75,7 @@ impl Link {
     }
 
     pub(super) fn inbox(&self) -> MutexGuard<'_, Inbox> {
-        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inbox)
     }
 
     /// Runs a future that may be cancelled, until the link ends.

@@ -3,10 +3,11 @@
 //! The order of locks: `admission`, `saving`, a pass of the site, `gate`, keys, `state`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use ferrokit_engine::KeyspaceId;
+use ferrokit_primitives::lock;
 use ferrokit_redis::{KeySet, Refusal, Store, Transaction};
 use tokio::sync::{Notify, RwLock, RwLockReadGuard};
 
@@ -140,7 +141,7 @@ impl Primary {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub(crate) fn record(&self) -> Arc<Record> {

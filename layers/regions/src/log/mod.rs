@@ -14,9 +14,10 @@ mod tests;
 mod window;
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use ferrokit_engine::{Error, UnixMillis, WriteBatch};
+use ferrokit_primitives::lock;
 use ferrokit_redis::keyspaces::REGION;
 use ferrokit_redis::{Result, Store};
 use tokio::sync::Notify;
@@ -113,6 +114,6 @@ impl Log {
     }
 
     fn window(&self) -> MutexGuard<'_, Window> {
-        self.window.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.window)
     }
 }

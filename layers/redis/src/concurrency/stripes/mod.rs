@@ -29,10 +29,11 @@ mod writes;
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use ferrokit_engine::KeyspaceId;
+use ferrokit_primitives::lock;
 use smallvec::SmallVec;
 
 pub(crate) use self::writes::{BatchWrite, KeyWrite};
@@ -232,7 +233,7 @@ impl Stripes {
     /// its only writer: a write that is already running would not see the watch.
     pub(crate) fn watch(&self, keyspace: KeyspaceId, key: &[u8], flag: &Arc<WatchFlag>) {
         let stripe = self.of(KeyHash::of(keyspace, key));
-        let mut state = stripe.state();
+        let mut state = lock(&stripe.state);
         state
             .watched
             .get_or_insert_default()
@@ -245,7 +246,7 @@ impl Stripes {
     /// Ends a watch.
     pub(crate) fn unwatch(&self, keyspace: KeyspaceId, key: &[u8], flag: &Arc<WatchFlag>) {
         let stripe = self.of(KeyHash::of(keyspace, key));
-        let mut state = stripe.state();
+        let mut state = lock(&stripe.state);
         let of_key = (keyspace, key.into());
         let Some(watched) = &mut state.watched else { return };
         if let Some(flags) = watched.get_mut(&of_key) {
@@ -265,7 +266,7 @@ impl Stripes {
         let mut keys = Vec::new();
         for stripe in &*self.stripes {
             if stripe.word.load(Ordering::Acquire) & WATCHED != 0 {
-                let state = stripe.state();
+                let state = lock(&stripe.state);
                 let watched = state.watched.iter().flat_map(|watched| watched.keys());
                 let of_keyspace = watched.filter(|(of, _)| *of == keyspace);
                 keys.extend(of_keyspace.map(|(_, key)| key.clone()));
@@ -281,10 +282,6 @@ impl Stripes {
 }
 
 impl Stripe {
-    fn state(&self) -> MutexGuard<'_, StripeState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Begins an unnamed write. Fails while a claim holds keys of the stripe.
     #[inline]
     fn try_run(&self) -> bool {
@@ -310,7 +307,7 @@ impl Stripe {
     #[cold]
     fn settle(&self) {
         let waiters = {
-            let mut state = self.state();
+            let mut state = lock(&self.state);
             if self.word.load(Ordering::Acquire) & RUNNING_MASK != 0 {
                 return;
             }
@@ -324,7 +321,7 @@ impl Stripe {
     /// Begins a named write. Waits while a claim holds the key.
     #[cold]
     fn poll_write(&self, name: &KeyName, cx: &Context<'_>) -> Poll<()> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if state.locks.is_held(name) {
             state.waiters.add(cx);
             return Poll::Pending;
@@ -337,7 +334,7 @@ impl Stripe {
     /// Turns an unnamed write into a named one.
     #[cold]
     fn name_write(&self, name: KeyName) {
-        self.state().locks.begin_write(name);
+        lock(&self.state).locks.begin_write(name);
         self.end_run(WRITING_ONE);
     }
 
@@ -345,7 +342,7 @@ impl Stripe {
     #[cold]
     fn end_named_write(&self, name: &KeyName, more: u64) {
         let waiters = {
-            let mut state = self.state();
+            let mut state = lock(&self.state);
             self.word.fetch_add(more.wrapping_sub(WRITING_ONE), Ordering::AcqRel);
             let is_awaited = state.locks.end_write(name);
             if is_awaited { std::mem::take(&mut state.waiters) } else { Waiters::default() }
@@ -360,7 +357,7 @@ impl Stripe {
         claim: ClaimId,
         patience: Patience,
     ) -> Result<bool, Obstacle> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if let Some(obstacle) = state.locks.obstacle(part, claim, patience) {
             return Err(obstacle);
         }
@@ -375,7 +372,7 @@ impl Stripe {
 
     /// Waits until the writes to the keys of a claim have ended.
     pub(crate) fn poll_quiet(&self, part: Part<'_>, cx: &Context<'_>) -> Poll<()> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let mut others = Waiters::default();
         if self.word.fetch_or(AWAITED, Ordering::AcqRel) & RUNNING_MASK == 0 {
             self.word.fetch_and(!AWAITED, Ordering::AcqRel);
@@ -400,7 +397,7 @@ impl Stripe {
         claim: ClaimId,
         cx: &Context<'_>,
     ) -> Poll<()> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if state.locks.obstacle(part, claim, Patience::GoesAhead).is_none() {
             return Poll::Ready(());
         }
@@ -411,7 +408,7 @@ impl Stripe {
     /// Releases the keys of a claim.
     pub(crate) fn release(&self, part: Part<'_>) {
         let waiters = {
-            let mut state = self.state();
+            let mut state = lock(&self.state);
             state.locks.release(part);
             if !state.locks.are_held() {
                 self.word.fetch_and(!HELD, Ordering::AcqRel);
@@ -423,12 +420,12 @@ impl Stripe {
 
     /// Registers a claim as waiting for keys.
     pub(crate) fn want(&self, part: Part<'_>, claim: ClaimId) {
-        self.state().locks.want(part, claim);
+        lock(&self.state).locks.want(part, claim);
     }
 
     /// Removes a claim from the waiting ones.
     pub(crate) fn stop_wanting(&self, part: Part<'_>, claim: ClaimId) {
-        self.state().locks.stop_wanting(part, claim);
+        lock(&self.state).locks.stop_wanting(part, claim);
     }
 
     #[inline]
@@ -440,7 +437,7 @@ impl Stripe {
 
     #[cold]
     fn touch_watchers(&self, keyspace: KeyspaceId, key: &[u8]) {
-        let state = self.state();
+        let state = lock(&self.state);
         let flags = state.watched.as_ref().and_then(|all| all.get(&(keyspace, key.into())));
         flags.into_iter().flatten().for_each(|flag| flag.touch());
     }

@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::KeyspaceId;
+use ferrokit_primitives::lock;
 
 use crate::concurrency::key_name::KeyHash;
 use crate::layout::type_name::TypeName;
@@ -56,17 +57,13 @@ impl Queue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn covers(&self, key: &[u8]) -> bool {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 
     /// Returns the number of pending keys if the key is a new one, and otherwise 0.
     pub(crate) fn add(&self, key: &[u8]) -> usize {
-        let mut pending = self.lock();
+        let mut pending = lock(&self.pending);
         if pending.bytes > PENDING_BYTES_MAX {
             *pending = Pending::gap();
         }
@@ -83,7 +80,7 @@ impl Queue {
     }
 
     pub(super) fn take(&self, count: usize) -> Vec<Box<[u8]>> {
-        let mut pending = self.lock();
+        let mut pending = lock(&self.pending);
         if pending.keys.len() <= count {
             pending.bytes = 0;
             return std::mem::take(&mut pending.keys).into();
@@ -94,19 +91,19 @@ impl Queue {
     }
 
     pub(super) fn note_gap(&self) {
-        *self.lock() = Pending::gap();
+        *lock(&self.pending) = Pending::gap();
     }
 
     pub(super) fn take_gap(&self) -> bool {
-        std::mem::take(&mut self.lock().has_gap)
+        std::mem::take(&mut lock(&self.pending).has_gap)
     }
 
     pub(super) fn len(&self) -> usize {
-        self.lock().keys.len()
+        lock(&self.pending).keys.len()
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        let pending = self.lock();
+        let pending = lock(&self.pending);
         pending.keys.is_empty() && !pending.has_gap
     }
 }

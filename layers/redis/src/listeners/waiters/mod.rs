@@ -16,10 +16,11 @@ mod line;
 use std::collections::{BTreeMap, HashMap};
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
 use ferrokit_engine::KeyspaceId;
+use ferrokit_primitives::lock;
 
 use self::line::Line;
 pub(crate) use self::line::{Finding, Want};
@@ -145,12 +146,8 @@ impl Waiters {
         }
     }
 
-    fn queues(&self) -> MutexGuard<'_, Queues> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn change(&self, change: impl FnOnce(&mut Queues)) {
-        let mut queues = self.queues();
+        let mut queues = lock(&self.queues);
         change(&mut queues);
         self.writers_in_rounds.store(queues.open_rounds.len(), Ordering::Release);
     }
@@ -190,7 +187,7 @@ impl Waiters {
     }
 
     pub(crate) async fn served(&self, writer: ClientId) {
-        poll_fn(|cx| match self.queues().open_rounds.get_mut(&writer) {
+        poll_fn(|cx| match lock(&self.queues).open_rounds.get_mut(&writer) {
             Some((_, waker)) => {
                 *waker = Some(cx.waker().clone());
                 Poll::Pending
@@ -201,18 +198,18 @@ impl Waiters {
     }
 
     pub(crate) fn wake_ups(&self) -> u64 {
-        self.queues().wake_ups
+        lock(&self.queues).wake_ups
     }
 
     pub(crate) fn awaited_keys(&self) -> (usize, usize) {
-        let queues = self.queues();
+        let queues = lock(&self.queues);
         let for_any_write = |queue: &&Queue| queue.line.has_waiter_for_any_write();
         (queues.by_key.len(), queues.by_key.values().filter(for_any_write).count())
     }
 
     /// Whether a waiter has the turn on one of these keys.
     pub(crate) fn have_turn_on(&self, keyspace: KeyspaceId, keys: &[&[u8]]) -> bool {
-        let queues = self.queues();
+        let queues = lock(&self.queues);
         let mut awaited =
             keys.iter().filter_map(|key| queues.by_key.get(&KeyName::new(keyspace, key)));
         awaited.any(|queue| queue.line.turn().is_some())
@@ -228,7 +225,7 @@ impl Waiters {
         want: &dyn Fn(usize) -> Want,
     ) -> Waiter {
         let all = Arc::clone(self);
-        let mut queues = all.queues();
+        let mut queues = lock(&all.queues);
         let mut names = Vec::new();
         queues.last_arrival += 1;
         let arrival = queues.last_arrival;
@@ -271,7 +268,7 @@ impl Waiter {
     /// of another.
     pub(crate) async fn next_turn(&self) -> usize {
         poll_fn(|cx| {
-            let mut queues = self.all.queues();
+            let mut queues = lock(&self.all.queues);
             let turns =
                 self.names.iter().enumerate().filter_map(|(index, name)| {
                     Some((queues.by_key.get(name)?.line.turn()?, index))
@@ -316,7 +313,7 @@ impl Waiter {
     /// the key's last write belongs to an earlier waiter.
     pub(crate) fn begin_try(&mut self, index: usize) -> bool {
         let name = &self.names[index];
-        let mut queues = self.all.queues();
+        let mut queues = lock(&self.all.queues);
         if queues.by_key.get(name).is_some_and(Queue::owes_first_waiter) {
             drop(queues);
             self.pass(index, Finding::Inconclusive);

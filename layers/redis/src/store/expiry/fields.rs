@@ -7,10 +7,11 @@
 //! Lock order: `queue` is a leaf.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ferrokit_engine::{KeyspaceId, SweepCursor, UnixMillis};
+use ferrokit_primitives::lock;
 
 use crate::concurrency::key_name::KeyName;
 
@@ -47,7 +48,7 @@ impl FieldSchedule {
     /// Has the cycle look at a key at this time, or at an earlier one that it has for the key.
     pub(crate) fn add(&self, keyspace: KeyspaceId, key: &[u8], at: UnixMillis) {
         let name = KeyName::new(keyspace, key);
-        let mut queue = self.queue();
+        let mut queue = lock(&self.queue);
         if queue.by_key.get(&name).is_some_and(|known| *known <= at) {
             return;
         }
@@ -68,7 +69,7 @@ impl FieldSchedule {
 
     /// Takes the entry with the earliest time, if that has come.
     pub(crate) fn take_due(&self, now: UnixMillis) -> Option<KeyName> {
-        let mut queue = self.queue();
+        let mut queue = lock(&self.queue);
         let (_, name) = queue.by_time.first().filter(|(at, _)| *at <= now)?.clone();
         queue.remove(&name);
         Some(name)
@@ -78,17 +79,17 @@ impl FieldSchedule {
     /// [`add`](Self::add).
     pub(crate) fn sweep_again(&self, keyspace: KeyspaceId) {
         self.is_marked.store(false, Ordering::Release);
-        self.queue().note_missing(keyspace, AT_ONCE);
+        lock(&self.queue).note_missing(keyspace, AT_ONCE);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        let queue = self.queue();
+        let queue = lock(&self.queue);
         queue.by_time.is_empty() && queue.missing_from.is_empty() && queue.sweep.is_none()
     }
 
     /// Returns the sweep that is under way, or begins one that is due.
     pub(crate) fn due_sweep(&self, now: UnixMillis) -> Option<(KeyspaceId, SweepCursor)> {
-        let mut queue = self.queue();
+        let mut queue = lock(&self.queue);
         if queue.sweep.is_none() {
             let due = queue.missing_from.iter().filter(|(_, at)| **at <= now);
             let keyspace = *due.min_by_key(|(_, at)| **at)?.0;
@@ -100,18 +101,14 @@ impl FieldSchedule {
 
     /// Records how far the sweep has come. `None` ends it.
     pub(crate) fn advance_sweep(&self, keyspace: KeyspaceId, next: Option<SweepCursor>) {
-        self.queue().sweep = next.map(|cursor| (keyspace, cursor));
+        lock(&self.queue).sweep = next.map(|cursor| (keyspace, cursor));
     }
 
     /// Ends a sweep that has failed, and has it begin again at a time.
     pub(crate) fn postpone_sweep(&self, keyspace: KeyspaceId, at: UnixMillis) {
-        let mut queue = self.queue();
+        let mut queue = lock(&self.queue);
         queue.sweep = None;
         queue.note_missing(keyspace, at);
-    }
-
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether the store is known to have the mark of field expiries.

@@ -6,9 +6,10 @@ mod fields;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{KeyspaceId, SweepCursor, UnixMillis};
+use ferrokit_primitives::lock;
 
 use self::fields::FieldSchedule;
 use super::Store;
@@ -56,14 +57,6 @@ impl ExpirySchedule {
         }
     }
 
-    fn rounds(&self) -> MutexGuard<'_, Vec<Round>> {
-        self.rounds.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn deadlines(&self) -> MutexGuard<'_, Deadlines> {
-        self.deadlines.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn bit(keyspace: KeyspaceId) -> u64 {
         1_u32.checked_shl(keyspace.0).unwrap_or(0).into()
     }
@@ -86,7 +79,7 @@ impl ExpirySchedule {
             }
             self.may_expire.fetch_and(!Self::running_bit(keyspace), Ordering::AcqRel);
         }
-        if let Some(place) = self.rounds().get_mut(keyspace.0 as usize) {
+        if let Some(place) = lock(&self.rounds).get_mut(keyspace.0 as usize) {
             *place = round;
         }
     }
@@ -94,7 +87,7 @@ impl ExpirySchedule {
     /// Restarts the round of a database, because the database was swapped or the round failed.
     pub(crate) fn forget_round(&self, keyspace: KeyspaceId) {
         self.fields.sweep_again(keyspace);
-        if let Some(round) = self.rounds().get_mut(keyspace.0 as usize) {
+        if let Some(round) = lock(&self.rounds).get_mut(keyspace.0 as usize) {
             *round = Round::default();
         }
         self.may_expire.fetch_or(Self::bit(keyspace), Ordering::AcqRel);
@@ -119,12 +112,12 @@ impl ExpirySchedule {
 
     /// A copy of a database's round, to be [kept](Self::keep_round) after the next sweep.
     pub(crate) fn round(&self, keyspace: KeyspaceId) -> Option<Round> {
-        self.rounds().get(keyspace.0 as usize).cloned()
+        lock(&self.rounds).get(keyspace.0 as usize).cloned()
     }
 
     /// Whether a deadline is unknown, and there is room for it.
     pub(crate) fn wants_deadline(&self, keyspace: KeyspaceId, key: &[u8], at: UnixMillis) -> bool {
-        let deadlines = self.deadlines();
+        let deadlines = lock(&self.deadlines);
         deadlines.by_time.len() < DEADLINES_MAX
             && !deadlines.by_time.contains_key(&(at, keyspace, key.into()))
     }
@@ -134,19 +127,19 @@ impl ExpirySchedule {
     }
 
     fn pop_due(&self, now: UnixMillis) -> Option<(Deadline, Arc<WatchFlag>)> {
-        let mut deadlines = self.deadlines();
+        let mut deadlines = lock(&self.deadlines);
         let due = deadlines.by_time.first_entry().filter(|first| first.key().0 <= now)?;
         Some(due.remove_entry())
     }
 
     #[cfg(test)]
     pub(crate) fn deadline_count(&self) -> usize {
-        self.deadlines().by_time.len()
+        lock(&self.deadlines).by_time.len()
     }
 
     #[cfg(test)]
     pub(crate) fn drop_outdated_deadlines(&self, stripes: &Stripes) {
-        self.deadlines().drop_outdated(stripes);
+        lock(&self.deadlines).drop_outdated(stripes);
     }
 }
 
@@ -216,7 +209,7 @@ impl Store {
     /// released, and after the write has touched the watches on the key.
     #[cold]
     pub(crate) fn keep_deadline(&self, keyspace: KeyspaceId, key: &[u8], at: UnixMillis) {
-        let mut deadlines = self.expiry_schedule().deadlines();
+        let mut deadlines = lock(&self.expiry_schedule().deadlines);
         if deadlines.by_time.len() >= OUTDATED_MIN.max(2 * deadlines.left) {
             deadlines.drop_outdated(self.stripes());
         }
@@ -235,7 +228,7 @@ impl Store {
 
     /// Records that a key was evicted: its deadline should be dropped before it is due.
     pub(crate) fn note_evicted(&self) {
-        let mut deadlines = self.expiry_schedule().deadlines();
+        let mut deadlines = lock(&self.expiry_schedule().deadlines);
         deadlines.evicted += 1;
         if deadlines.evicted * 2 >= deadlines.by_time.len() {
             deadlines.drop_outdated(self.stripes());
@@ -255,7 +248,7 @@ impl Store {
 
     /// Statistics about the expiries of a database.
     pub fn expiry_figures(&self, keyspace: KeyspaceId) -> ExpiryFigures {
-        let rounds = self.expiry_schedule().rounds();
+        let rounds = lock(&self.expiry_schedule().rounds);
         rounds.get(keyspace.0 as usize).map(|round| round.last).unwrap_or_default()
     }
 
@@ -270,7 +263,7 @@ impl Store {
         if (0..self.databases()).any(|id| self.may_expire(KeyspaceId(id))) {
             return true;
         }
-        let has_deadlines = !schedule.deadlines().by_time.is_empty();
+        let has_deadlines = !lock(&schedule.deadlines).by_time.is_empty();
         let has_pages = self.reclaimer().has_pages() || self.may_reclaim();
         !self.is_replica() && (has_deadlines || has_pages || !schedule.fields.is_empty())
     }
@@ -285,7 +278,7 @@ impl Store {
     #[cold]
     fn is_deadline_due(&self) -> bool {
         let now = self.now();
-        let deadlines = self.expiry_schedule().deadlines();
+        let deadlines = lock(&self.expiry_schedule().deadlines);
         deadlines.by_time.keys().next().is_some_and(|(at, ..)| *at <= now)
     }
 

@@ -1,10 +1,11 @@
 //! [`Backlog`]: the collections whose detached subtrees are yet to be freed.
 
 use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ferrokit_engine::Parts;
+use ferrokit_primitives::lock;
 
 use crate::layout::header::{CollectionId, Header};
 
@@ -36,19 +37,19 @@ impl Backlog {
 
     /// Gives the postponed collections another try.
     pub(crate) fn resume(&self) {
-        let postponed = std::mem::take(&mut self.queue().postponed);
+        let postponed = std::mem::take(&mut lock(&self.queue).postponed);
         postponed.into_iter().for_each(|id| self.add(id));
     }
 
     pub(crate) fn add(&self, id: CollectionId) {
-        let mut queue = self.queue();
+        let mut queue = lock(&self.queue);
         queue.ready.insert(id);
         self.has_work.store(true, Ordering::Relaxed);
     }
 
     /// Returns the collection of the next step. The caller holds `stepping`.
     pub(crate) fn begin_step(&self) -> Option<CollectionId> {
-        let mut queue = self.queue();
+        let mut queue = lock(&self.queue);
         if queue.current.is_none() {
             let id = *queue.ready.range(queue.turn..).next().or(queue.ready.first())?;
             queue.ready.remove(&id);
@@ -59,14 +60,10 @@ impl Backlog {
     }
 
     pub(crate) fn end_step(&self, step: StepOutcome) {
-        let mut queue = self.queue();
+        let mut queue = lock(&self.queue);
         let id = queue.current.take();
         queue.postponed.extend(id.filter(|_| step == StepOutcome::Postponed));
         self.has_work.store(!queue.ready.is_empty(), Ordering::Relaxed);
-    }
-
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Its holder takes the next step.

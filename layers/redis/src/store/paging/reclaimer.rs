@@ -17,10 +17,11 @@
 //! Lock order: `progress` or `line`, then `tasks`, then the registry.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ferrokit_engine::SweepCursor;
+use ferrokit_primitives::lock;
 
 use super::registry::Registry;
 use crate::layout::header::CollectionId;
@@ -70,7 +71,7 @@ impl Reclaimer {
         let mut progress = self.progress().lock().await;
         *progress = Progress::default();
         self.may_lack_marker.store(true, Ordering::Relaxed);
-        *self.tasks() = Tasks::default();
+        *lock(&self.tasks) = Tasks::default();
         self.has_work.store(false, Ordering::Relaxed);
         while let Some(id) = self.registry.next_from(0) {
             self.registry.remove(id);
@@ -101,13 +102,13 @@ impl Reclaimer {
     }
 
     fn add_work(&self, add: impl FnOnce(&mut Tasks)) {
-        let mut tasks = self.tasks();
+        let mut tasks = lock(&self.tasks);
         add(&mut tasks);
         self.has_work.fetch_or(!tasks.is_idle(), Ordering::Relaxed);
     }
 
     pub(crate) fn next_task(&self) -> Option<(CollectionId, Task)> {
-        let mut tasks = self.tasks();
+        let mut tasks = lock(&self.tasks);
         let task = tasks.orphans.pop_first().zip(Some(Task::Delete));
         let task = task.or_else(|| tasks.suspects.pop_first().zip(Some(Task::Judge)));
         let task = task.or_else(|| tasks.checks.pop_first().zip(Some(Task::Check))).or_else(|| {
@@ -122,13 +123,9 @@ impl Reclaimer {
     }
 
     pub(crate) fn busiest_key(&self) -> Option<(Vec<u8>, usize)> {
-        let tasks = self.tasks();
+        let tasks = lock(&self.tasks);
         let (key, suspects) = tasks.busy.iter().max_by_key(|(_, suspects)| suspects.len())?;
         Some((key.clone(), suspects.len()))
-    }
-
-    fn tasks(&self) -> MutexGuard<'_, Tasks> {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn registry(&self) -> &Registry {
@@ -147,12 +144,12 @@ impl Reclaimer {
 
     /// The number of collections that wait for a step.
     pub(crate) fn waiting(&self) -> usize {
-        self.tasks().backlog()
+        lock(&self.tasks).backlog()
     }
 
     /// Leaves a collection to the next cycle.
     pub(crate) fn postpone(&self, id: CollectionId) {
-        self.tasks().postponed.push(id);
+        lock(&self.tasks).postponed.push(id);
     }
 
     pub(crate) fn resume_postponed(&self) {
@@ -165,7 +162,7 @@ impl Reclaimer {
     }
 
     pub(crate) fn suspects_of(&self, busy_key: &[u8]) -> BTreeSet<CollectionId> {
-        self.tasks().busy.get(busy_key).cloned().unwrap_or_default()
+        lock(&self.tasks).busy.get(busy_key).cloned().unwrap_or_default()
     }
 
     /// Gives each suspect of a busy key its next task.
@@ -265,7 +262,7 @@ impl Store {
     /// [asks](Self::may_reclaim).
     pub fn note_expired_collections(&self) {
         let reclaimer = self.reclaimer();
-        if reclaimer.has_pages() && reclaimer.tasks().checks.is_empty() {
+        if reclaimer.has_pages() && lock(&reclaimer.tasks).checks.is_empty() {
             reclaimer.check(reclaimer.registry().take_expired(self.now(), EXPIRED_AT_ONCE));
         }
     }

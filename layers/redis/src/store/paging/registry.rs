@@ -7,9 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 
 use ferrokit_engine::UnixMillis;
+use ferrokit_primitives::lock;
 
 use crate::concurrency::key_name::KeyHash;
 use crate::layout::header::CollectionId;
@@ -35,37 +36,37 @@ impl Registry {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.entries().by_id.len()
+        lock(&self.entries).by_id.len()
     }
 
     /// Adds a collection, and returns whether it is new.
     pub(crate) fn add(&self, id: CollectionId) -> bool {
         let words = (1 << FILTER_BITS_LOG2) / u64::BITS;
         self.owner_filter.get_or_init(|| (0..words).map(|_| AtomicU64::new(0)).collect());
-        let mut entries = self.entries();
+        let mut entries = lock(&self.entries);
         let len = entries.by_id.len();
         entries.by_id.entry(id).or_default();
         entries.by_id.len() > len
     }
 
     pub(crate) fn remove(&self, id: CollectionId) {
-        let mut entries = self.entries();
+        let mut entries = lock(&self.entries);
         self.replace_owner(&mut entries, id, None);
         entries.replace_expiry(id, None);
         entries.by_id.remove(&id);
     }
 
     pub(crate) fn set_owner(&self, id: CollectionId, key: &[u8]) {
-        self.replace_owner(&mut self.entries(), id, Some(hash_of(key)));
+        self.replace_owner(&mut lock(&self.entries), id, Some(hash_of(key)));
     }
 
     pub(crate) fn set_expiry(&self, id: CollectionId, expire_at: Option<UnixMillis>) {
-        self.entries().replace_expiry(id, expire_at);
+        lock(&self.entries).replace_expiry(id, expire_at);
     }
 
     /// Returns the first collection from an id on, or else the first of all.
     pub(super) fn next_from(&self, id: CollectionId) -> Option<CollectionId> {
-        let by_id = &self.entries().by_id;
+        let by_id = &lock(&self.entries).by_id;
         by_id.range(id..).next().or(by_id.first_key_value()).map(|(id, _)| *id)
     }
 
@@ -76,12 +77,12 @@ impl Registry {
             return Vec::new();
         }
         let owned = (hash, CollectionId::MIN)..=(hash, CollectionId::MAX);
-        self.entries().by_owner.range(owned).map(|(_, id)| *id).collect()
+        lock(&self.entries).by_owner.range(owned).map(|(_, id)| *id).collect()
     }
 
     /// Returns up to `count` collections whose heads have expired, and forgets their expiries.
     pub(super) fn take_expired(&self, now: UnixMillis, count: usize) -> Vec<CollectionId> {
-        let mut entries = self.entries();
+        let mut entries = lock(&self.entries);
         let expired = entries.by_expiry.range(..=(now, CollectionId::MAX));
         let expired: Vec<_> = expired.take(count).map(|(_, id)| *id).collect();
         expired.iter().for_each(|id| entries.replace_expiry(*id, None));
@@ -118,10 +119,6 @@ impl Registry {
     fn bit_of(&self, hash: KeyHash) -> Option<(&AtomicU64, u64)> {
         let index = (hash.0 >> (u64::BITS - FILTER_BITS_LOG2)) as usize;
         Some((&self.owner_filter.get()?[index / 64], 1 << (index % 64)))
-    }
-
-    fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,7 +5,9 @@
 //! have seen, whether the other writer was a transaction or a primary.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use ferrokit_primitives::lock;
 
 use super::LATCHES;
 use crate::drafts::{Budget, ResidentPages};
@@ -38,12 +40,6 @@ struct PlaceState {
     pages: Option<Box<ResidentPages>>,
 }
 
-impl Place {
-    fn state(&self) -> MutexGuard<'_, PlaceState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Residence {
     #[inline]
     fn place(&self, id: CollectionId) -> Option<&Place> {
@@ -63,7 +59,7 @@ impl Residence {
     pub(crate) fn take(&self, id: CollectionId, paged_bytes: usize) -> Option<Box<ResidentPages>> {
         let fits = paged_bytes <= self.budget.bytes_max() / COLLECTION_SHARE;
         let place = self.place(id).filter(|_| fits)?;
-        let mut state = place.state();
+        let mut state = lock(&place.state);
         if std::mem::replace(&mut state.last_id, id) != id {
             return None;
         }
@@ -86,7 +82,7 @@ impl Residence {
         if self.budget.used_bytes() > self.budget.bytes_max() {
             return;
         }
-        let replaced = place.state().pages.replace(pages);
+        let replaced = lock(&place.state).pages.replace(pages);
         // Freed outside the lock.
         drop(replaced);
     }
@@ -97,7 +93,7 @@ impl Residence {
             return;
         }
         for place in &self.places {
-            let idle = place.state().pages.take_if(|it| !std::mem::take(&mut it.is_in_use));
+            let idle = lock(&place.state).pages.take_if(|it| !std::mem::take(&mut it.is_in_use));
             drop(idle);
         }
     }

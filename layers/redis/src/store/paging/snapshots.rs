@@ -5,9 +5,10 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use ferrokit_engine::{Entry, KeyspaceId, ReadOptions};
+use ferrokit_primitives::lock;
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 use crate::layout::header::CollectionId;
@@ -39,10 +40,6 @@ pub(crate) struct Snapshot {
 struct SavedPages {
     pages: HashMap<PageKey, Arc<[u8]>>,
     bytes: usize,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Snapshots {

@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use event_listener::{Event, EventListener};
+use ferrokit_primitives::lock;
 
-use super::lock;
 use crate::layout::journal::RING_HEADS;
 
 /// Beyond this, the relay reads records from the engine.

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use ferrokit_engine::{KeyspaceId, SweepCursor};
+use ferrokit_primitives::lock;
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 pub(crate) use self::deadlines::{DeadlineName, DeadlineSchedule};
@@ -50,10 +51,6 @@ pub(crate) struct CutState {
     pub(crate) id: u64,
     /// The commits so far. Each holds this lock while it writes.
     pub(crate) commits: Arc<async_lock::Mutex<u64>>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Recording {
