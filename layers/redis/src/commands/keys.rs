@@ -75,7 +75,7 @@ impl Db<'_> {
         Ok(deleted)
     }
 
-    async fn delete_one(&mut self, key: &[u8]) -> Result<bool> {
+    pub(super) async fn delete_one(&mut self, key: &[u8]) -> Result<bool> {
         let existed = self.remove(key).await?;
         if existed {
             self.happened(DEL, key);

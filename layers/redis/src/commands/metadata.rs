@@ -1,6 +1,6 @@
 //! Reads and writes what is no key: [records](crate::records), and the libraries of functions.
 
-use ferrokit_engine::{Entry, Error, ErrorKind, KeyspaceId, ReadOptions};
+use ferrokit_engine::{Entry, Error, KeyspaceId, ReadOptions};
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 use crate::concurrency::key_name::KeyName;
@@ -71,9 +71,7 @@ impl Db<'_> {
     /// Their stored form, unless it stays the same. A flush also removes records that are unreadable.
     async fn records_after_flush(&mut self) -> Result<Option<Vec<u8>>> {
         let stored = match self.encoded_records().await {
-            Err(Refusal::Engine(error)) if error.kind() == ErrorKind::Corruption => {
-                return Ok(Some(Vec::new()));
-            }
+            Err(refusal) if refusal.is_damage() => return Ok(Some(Vec::new())),
             stored => stored?,
         };
         let mut records = decode(&stored).unwrap_or_default();
@@ -105,7 +103,7 @@ impl Db<'_> {
         let Some(overlay) = self.overlay.as_deref_mut().filter(|_| self.base.is_none()) else {
             return self.store.set_libraries(libraries, self.tally).await;
         };
-        if !self.store.has_library_keyspace() {
+        if !self.store.has_keyspace(METADATA) {
             return Err(TOO_FEW_KEYSPACES);
         }
         let payload = (!libraries.is_empty()).then(|| write(libraries.iter().copied()));

@@ -150,9 +150,7 @@ impl Db<'_> {
         if !options.replaces {
             return Ok(!self.has(key).await?);
         }
-        if self.remove(key).await? {
-            self.happened(Event::generic("del"), key);
-        }
+        self.delete_one(key).await?;
         Ok(true)
     }
 }

@@ -69,29 +69,6 @@ pub struct Db<'s> {
 }
 
 impl<'s> Db<'s> {
-    #[inline]
-    pub(crate) fn new(
-        store: &'s Store,
-        keyspace: KeyspaceId,
-        client: ClientId,
-        tally: &'s mut Tally,
-    ) -> Self {
-        Self {
-            store,
-            keyspace,
-            client,
-            tally,
-            overlay: None,
-            base: None,
-            notes_accesses: true,
-            tells_of_misses: true,
-            wakes_waiters: true,
-            durability: None,
-            intent: &Intent::NONE,
-            sharing: Sharing::None,
-        }
-    }
-
     /// This view, inside a transaction.
     #[must_use]
     pub fn inside(self, overlay: &'s mut Overlay) -> Self {
@@ -205,20 +182,8 @@ impl<'s> Db<'s> {
 
     /// A view of another database. This view is borrowed meanwhile.
     pub fn at(&mut self, keyspace: KeyspaceId) -> Db<'_> {
-        Db {
-            store: self.store,
-            keyspace,
-            client: self.client,
-            tally: self.tally,
-            overlay: self.overlay.as_deref_mut(),
-            base: self.base,
-            notes_accesses: self.notes_accesses,
-            tells_of_misses: self.tells_of_misses,
-            wakes_waiters: self.wakes_waiters,
-            durability: self.durability,
-            intent: self.intent,
-            sharing: Sharing::None,
-        }
+        let overlay = self.overlay.as_deref_mut();
+        Db { keyspace, tally: self.tally, overlay, sharing: Sharing::None, ..*self }
     }
 
     /// Records an access of a key that is present.
@@ -385,20 +350,7 @@ impl<'s> Db<'s> {
             Some(transaction) => Some(transaction.overlay()),
             None => self.overlay.as_deref_mut(),
         };
-        Db {
-            store: self.store,
-            keyspace: self.keyspace,
-            client: self.client,
-            tally: self.tally,
-            overlay,
-            base: self.base,
-            notes_accesses: self.notes_accesses,
-            tells_of_misses: self.tells_of_misses,
-            wakes_waiters: self.wakes_waiters,
-            durability: self.durability,
-            intent: self.intent,
-            sharing: Sharing::None,
-        }
+        Db { tally: self.tally, overlay, sharing: Sharing::None, ..*self }
     }
 
     /// Commits the transaction that the scope has begun. A transaction that was there before stays
@@ -495,6 +447,19 @@ impl Store {
         client: ClientId,
         tally: &'s mut Tally,
     ) -> Db<'s> {
-        Db::new(self, keyspace, client, tally)
+        Db {
+            store: self,
+            keyspace,
+            client,
+            tally,
+            overlay: None,
+            base: None,
+            notes_accesses: true,
+            tells_of_misses: true,
+            wakes_waiters: true,
+            durability: None,
+            intent: &Intent::NONE,
+            sharing: Sharing::None,
+        }
     }
 }

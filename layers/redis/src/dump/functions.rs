@@ -64,7 +64,7 @@ impl Store {
     /// The engine's errors, and those of [`read`].
     pub async fn libraries(&self) -> Result<Vec<Vec<u8>>> {
         let mut libraries = Ok(Vec::new());
-        if self.has_library_keyspace() {
+        if self.has_keyspace(METADATA) {
             let mut visit = |entry: Entry<'_>| libraries = read(entry.value, usize::MAX);
             let _seen = self
                 .engine()
@@ -79,7 +79,7 @@ impl Store {
     /// # Errors
     /// The engine's errors. A refusal if the engine has too few keyspaces.
     pub async fn set_libraries(&self, libraries: &[&[u8]], tally: &mut Tally) -> Result<()> {
-        if !self.has_library_keyspace() {
+        if !self.has_keyspace(METADATA) {
             return Err(TOO_FEW_KEYSPACES);
         }
         let options = self.write_options(None);
@@ -92,9 +92,5 @@ impl Store {
         tally.join(written.ticket);
         tally.changes += 1;
         Ok(())
-    }
-
-    pub(crate) fn has_library_keyspace(&self) -> bool {
-        self.has_keyspace(METADATA)
     }
 }

@@ -48,11 +48,6 @@ pub(super) enum Unlisted {
     Keys,
 }
 
-/// A step of a sweep whose keys are recorded.
-struct Listed {
-    next: Option<SweepCursor>,
-}
-
 pub(super) fn begin(progress: &mut Progress, feed: u64, has_values: bool, slots: Option<String>) {
     progress.listings_begun += 1;
     progress.listings.retain(|it| it.feed != feed);
@@ -118,15 +113,15 @@ impl Store {
             let is_full = listing.has_values && self.is_full(open).await?;
             let listed =
                 if is_full { None } else { self.list_keys(open, listing, &cursor).await? };
-            let Some(Listed { next }) = listed else {
+            let Some(sweep) = listed else {
                 sweeps.insert(listing.feed, (listing.generation, Some(cursor)));
                 unlisted = unlisted.max(Unlisted::Waiting);
                 continue;
             };
-            if next.is_none() {
+            if sweep.is_done() {
                 self.end_listing(open, listing).await?;
             }
-            sweeps.insert(listing.feed, (listing.generation, next));
+            sweeps.insert(listing.feed, (listing.generation, sweep.cursor().cloned()));
             unlisted = Unlisted::Keys;
         }
         Ok(unlisted)
@@ -164,16 +159,16 @@ impl Store {
         SweepCursor::start()
     }
 
-    /// `None` if the step must be repeated when a move has ended.
+    /// Returns the sweep after this step. `None` if the step must be repeated when a move has ended.
     async fn list_keys(
         &self,
         open: &OpenFeed,
         listing: &Listing,
         cursor: &SweepCursor,
-    ) -> Result<Option<Listed>> {
+    ) -> Result<Option<db::Listing>> {
         let feed = &open.feed;
         if !listing.has_values && !self.may_expire(feed.database) {
-            return Ok(Some(Listed { next: None }));
+            return Ok(Some(db::Listing::default()));
         }
         let readers = self.readers();
         let slots = readers.sharding.as_ref().zip(listing.slots.as_ref());
@@ -198,7 +193,7 @@ impl Store {
             }
         }
         open.counters.listed_keys.fetch_add(keys.len() as u64, Ordering::Relaxed);
-        Ok(Some(Listed { next: sweep.cursor().cloned() }))
+        Ok(Some(sweep))
     }
 
     fn is_any_moving(&self, keys: &[Box<[u8]>]) -> bool {

@@ -19,7 +19,7 @@ use crate::datatypes::streams::{ConsumerContents, Delivery, EntryRef, StreamEntr
 use crate::datatypes::{arrays, hashes};
 use crate::dump::expiring_fields::FieldWriter;
 use crate::dump::stream::node::Divider;
-use crate::dump::stream::{group, producers, push_counters, push_node, raw_id};
+use crate::dump::stream::{group, producers, push_counters, push_node};
 use crate::dump::type_bytes::{HASH, LIST, MODULE, SET, SORTED_SET, STREAM_3, redis};
 use crate::dump::{Compression, FOOTER_BYTES, array, push_len, push_string};
 use crate::extensions::types;
@@ -244,7 +244,7 @@ async fn write_groups(
         for (contents, consumer) in consumers {
             group::push_consumer_start(&mut output.buffer, &contents);
             let more = if contents.name.is_empty() { adopted } else { &[] };
-            write_pending(output, stream, consumer, more, |out, it| out.extend(raw_id(it.id)))
+            write_pending(output, stream, consumer, more, |out, it| out.extend(it.id.key()))
                 .await?;
         }
         if form == Released::Listed {

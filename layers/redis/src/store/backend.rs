@@ -99,12 +99,6 @@ impl Role {
         None
     }
 
-    /// Whether this thread is the applier of a replica.
-    #[inline]
-    pub(crate) fn is_applying(&self) -> bool {
-        self.is_replica.load(Ordering::Acquire) && IS_APPLIER.get()
-    }
-
     pub(crate) fn stop_engine_clock(&self, is_stopped: bool) {
         self.engine_clock.iter().for_each(|clock| clock.set_stopped(is_stopped));
     }
@@ -195,7 +189,7 @@ impl Store {
     /// The time that decides what is expired: the system's clock, even if it is set back. For the
     /// applier of a [replica](crate::replica) it is 0.
     pub fn now(&self) -> UnixMillis {
-        if self.backend.role.is_applying() { UnixMillis(0) } else { self.backend.env.clock.now() }
+        if self.is_applying() { UnixMillis(0) } else { self.backend.env.clock.now() }
     }
 
     /// Waits until everything that `ticket` covers is durable.
@@ -230,9 +224,10 @@ impl Store {
         &self.backend.role
     }
 
+    /// Whether this thread is the applier of a replica.
     #[inline]
     pub(crate) fn is_applying(&self) -> bool {
-        self.backend.role.is_applying()
+        self.is_replica() && IS_APPLIER.get()
     }
 
     #[inline]

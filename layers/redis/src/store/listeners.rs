@@ -15,6 +15,7 @@ use crate::listeners::notice::Notice;
 use crate::listeners::waiters::Waiters;
 
 /// All parties that learn of a write after it has taken effect.
+#[derive(Default)]
 pub(super) struct Listeners {
     waiters: Arc<Waiters>,
     followers: Arc<Followers>,
@@ -24,19 +25,6 @@ pub(super) struct Listeners {
     flushes: AtomicU64,
     /// Counts the changes of the [records](crate::records).
     records_version: AtomicU64,
-}
-
-impl Listeners {
-    pub(super) fn new() -> Self {
-        Self {
-            waiters: Arc::new(Waiters::new()),
-            followers: Arc::default(),
-            observer: OnceLock::new(),
-            interest: AtomicU32::new(0),
-            flushes: AtomicU64::new(0),
-            records_version: AtomicU64::new(0),
-        }
-    }
 }
 
 impl Store {

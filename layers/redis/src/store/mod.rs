@@ -68,7 +68,7 @@ impl Store {
         Self {
             settings: Settings::new(backend.capabilities()),
             locks: Locks::new(),
-            listeners: Listeners::new(),
+            listeners: Listeners::default(),
             recording: Recording::default(),
             paging: Paging::new(),
             accesses: Accesses::new(accesses, env.clock.monotonic()),

@@ -27,7 +27,7 @@ pub(super) struct Settings {
     string_bytes_max: AtomicUsize,
     sparse_sketch_bytes_max: AtomicUsize,
     feed_bytes_max: AtomicUsize,
-    encoding_limits: EncodingLimits,
+    encoding_limits: [AtomicI64; DEFAULTS.len()],
 }
 
 impl Settings {
@@ -37,19 +37,20 @@ impl Settings {
             string_bytes_max: AtomicUsize::new(longest_string(capabilities.max_value_bytes)),
             sparse_sketch_bytes_max: AtomicUsize::new(SPARSE_SKETCH_BYTES_MAX),
             feed_bytes_max: AtomicUsize::new(usize::MAX),
-            encoding_limits: EncodingLimits::default(),
+            encoding_limits: DEFAULTS.map(AtomicI64::new),
         }
     }
 }
 
 impl Clone for Settings {
     fn clone(&self) -> Self {
+        let limits = self.encoding_limits.each_ref();
         Self {
             durability: self.durability.load(Ordering::Relaxed).into(),
             string_bytes_max: self.string_bytes_max.load(Ordering::Relaxed).into(),
             sparse_sketch_bytes_max: self.sparse_sketch_bytes_max.load(Ordering::Relaxed).into(),
             feed_bytes_max: self.feed_bytes_max.load(Ordering::Relaxed).into(),
-            encoding_limits: self.encoding_limits.clone(),
+            encoding_limits: limits.map(|limit| limit.load(Ordering::Relaxed).into()),
         }
     }
 }
@@ -88,21 +89,6 @@ impl EncodingLimit {
     /// The value in a new store.
     pub const fn default_value(self) -> i64 {
         DEFAULTS[self as usize]
-    }
-}
-
-/// The value of each limit.
-pub(crate) struct EncodingLimits([AtomicI64; DEFAULTS.len()]);
-
-impl Default for EncodingLimits {
-    fn default() -> Self {
-        Self(DEFAULTS.map(AtomicI64::new))
-    }
-}
-
-impl Clone for EncodingLimits {
-    fn clone(&self) -> Self {
-        Self(self.0.each_ref().map(|limit| AtomicI64::new(limit.load(Ordering::Relaxed))))
     }
 }
 
@@ -161,12 +147,12 @@ impl Store {
     /// Returns the value of a limit.
     #[inline]
     pub fn encoding_limit(&self, limit: EncodingLimit) -> i64 {
-        self.settings.encoding_limits.0[limit as usize].load(Ordering::Relaxed)
+        self.settings.encoding_limits[limit as usize].load(Ordering::Relaxed)
     }
 
     /// Sets a limit. It applies to a collection when that is next written.
     pub fn set_encoding_limit(&self, limit: EncodingLimit, value: i64) {
-        self.settings.encoding_limits.0[limit as usize].store(value, Ordering::Relaxed);
+        self.settings.encoding_limits[limit as usize].store(value, Ordering::Relaxed);
     }
 
     /// Whether a count or a length is beyond a limit.

@@ -99,11 +99,7 @@ impl<T: Wire> Wire for Vec<T> {
     }
 
     fn take(rest: &mut &[u8]) -> Option<Self> {
-        let mut items = Self::new();
-        for _ in 0..u64::take(rest)? {
-            items.push(T::take(rest)?);
-        }
-        Some(items)
+        (0..u64::take(rest)?).map(|_| T::take(rest)).collect()
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use ferrokit_primitives::sort;
 
-use super::{Revision, push_id, raw_id, take_id, take_raw_id};
+use super::{Revision, push_id, take_id, take_raw_id};
 use crate::datatypes::streams::transfer::Counters;
 use crate::datatypes::streams::{ConsumerContents, Delivery, GroupContents};
 use crate::dump::budget::Budget;
@@ -130,7 +130,7 @@ pub(super) fn write(out: &mut Vec<u8>, group: &GroupContents, released: Option<&
 /// Appends the count and the ids of some pending entries.
 pub(crate) fn push_ids(out: &mut Vec<u8>, deliveries: &[Delivery]) {
     push_len(out, deliveries.len());
-    out.extend(deliveries.iter().flat_map(|delivery| raw_id(delivery.id)));
+    out.extend(deliveries.iter().flat_map(|delivery| delivery.id.key()));
 }
 
 /// Appends what [`read_start`] reads.
@@ -141,7 +141,7 @@ pub(crate) fn push_start(out: &mut Vec<u8>, group: &GroupContents) {
 }
 
 pub(crate) fn push_delivery(out: &mut Vec<u8>, delivery: &Delivery) {
-    out.extend_from_slice(&raw_id(delivery.id));
+    out.extend_from_slice(&delivery.id.key());
     out.extend_from_slice(&delivery.delivered_at.to_le_bytes());
     push_number(out, delivery.count);
 }

@@ -168,7 +168,7 @@ pub(super) fn write(
 
 /// Appends a node with its base id. `None` if it is empty or too large.
 pub(crate) fn push_node(out: &mut Vec<u8>, entries: &[StreamEntry]) -> Option<()> {
-    push_string(out, &raw_id(entries.first()?.id), Compression::None);
+    push_string(out, &entries.first()?.id.key(), Compression::None);
     // Compression on top of shared names could exceed the budget of the reader.
     push_string(out, &node::write(entries)?, Compression::None);
     Some(())
@@ -194,8 +194,4 @@ fn push_id(out: &mut Vec<u8>, id: StreamId) {
 pub(crate) fn take_raw_id(input: &mut impl Source) -> Result<StreamId, DumpError> {
     let millis = u64::from_be_bytes(input.array()?);
     Ok(StreamId { millis, sequence: u64::from_be_bytes(input.array()?) })
-}
-
-pub(crate) fn raw_id(id: StreamId) -> [u8; RAW_ID_BYTES] {
-    ((u128::from(id.millis) << 64) | u128::from(id.sequence)).to_be_bytes()
 }

@@ -136,8 +136,8 @@ fn wake(wakers: impl IntoIterator<Item = Waker>) {
     wakers.into_iter().for_each(Waker::wake);
 }
 
-impl Waiters {
-    pub(crate) fn new() -> Self {
+impl Default for Waiters {
+    fn default() -> Self {
         Self {
             queues: Mutex::default(),
             waiters: AtomicUsize::new(0),
@@ -145,7 +145,9 @@ impl Waiters {
             writers_in_rounds: AtomicUsize::new(0),
         }
     }
+}
 
+impl Waiters {
     fn change(&self, change: impl FnOnce(&mut Queues)) {
         let mut queues = lock(&self.queues);
         change(&mut queues);

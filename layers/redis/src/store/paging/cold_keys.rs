@@ -16,10 +16,6 @@ const WRITES_AFTER_WAIT: u8 = 32;
 pub(crate) struct ColdKeys(Box<[AtomicU8]>);
 
 impl ColdKeys {
-    pub(crate) fn note_wait(&self, hash: KeyHash) {
-        self.counter(hash).store(WRITES_AFTER_WAIT, Ordering::Relaxed);
-    }
-
     #[inline]
     fn counter(&self, hash: KeyHash) -> &AtomicU8 {
         &self.0[hash.0 as usize % COUNTERS]
@@ -45,6 +41,6 @@ impl Store {
 
     /// Records that a page of a collection has come from a device.
     pub(crate) fn note_cold_page(&self, key: KeyHash) {
-        self.paging.cold_keys.note_wait(key);
+        self.paging.cold_keys.counter(key).store(WRITES_AFTER_WAIT, Ordering::Relaxed);
     }
 }
