@@ -9,6 +9,7 @@ use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::builtin::info::{Text, sum};
 use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::seams::{Assembly, Feature};
+use ferrokit_server_core::commands::tenancy::Scope;
 use ferrokit_server_core::commands::write_stops::{Cause, WriteStop};
 use ferrokit_server_core::configuration::settings::change::Subsystem;
 use ferrokit_server_core::configuration::settings::value::Problem;
@@ -40,7 +41,7 @@ pub fn install(
 ) -> Option<Arc<Clustering>> {
     let cluster =
         gate.map(|gate| Arc::new(Clustering::new(gate, Arc::clone(replication), regions)));
-    commands::declare(assembly.commands(None), &Mode(cluster.clone()));
+    commands::declare(assembly.commands(Some(Scope::Server)), &Mode(cluster.clone()));
     let cluster = cluster?;
     // The store takes no writes until the cluster has given it a duty.
     replication.role.assign(Order { is_standing_by: true, ..Order::default() });

@@ -24,7 +24,6 @@ use ferrokit_server_core::configuration::settings::primary::Primary;
 use crate::links::{self, RegionServices};
 use crate::state::{NO_PRIMARY, OpenRegion, RegionQuorum, Regions, addresses, options};
 
-const SINCE: &str = "0.2.0";
 /// REPLICAOF NO ONE answers before the region is open. The next command waits so long for that.
 const OPENING_TIME: Duration = Duration::from_secs(2);
 const OPENING_POLL_TIME: Duration = Duration::from_millis(5);
@@ -32,32 +31,29 @@ const NO_REGION: Refusal =
     Refusal::text("ERR this server belongs to no region: start it with --region NAME");
 
 pub(crate) fn declare(commands: &mut Commands, regions: &Arc<Regions>) {
-    let mut group = commands.group("server", Categories::empty());
-    group.container("region").summary("Manages the regions that all take writes.").since(SINCE);
+    let mut group = commands.group("server", Categories::empty()).since("0.2.0");
+    group.container("region").summary("Manages the regions that all take writes.");
     declare_changes(&mut group, regions);
-    group.help("region|help").since(SINCE);
+    group.help("region|help");
     group
         .command_with("region|link", Exactly(2), regions, link)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_MULTI | Flags::STALE)
         .summary("Makes this connection the link of another region. Only servers send it.")
-        .complexity("O(1)")
-        .since(SINCE);
+        .complexity("O(1)");
     group
         .command_with("region|list", Exactly(2), regions, list)
         .flags(Flags::NOSCRIPT | Flags::STALE)
         .categories(Categories::ADMIN | Categories::DANGEROUS)
         .tips(&["nondeterministic_output"])
         .summary("Describes the links of this server to each other region.")
-        .complexity("O(N) for N regions")
-        .since(SINCE);
+        .complexity("O(N) for N regions");
     group
         .command_with("region|wait", Exactly(4), regions, wait)
         .categories(Categories::CONNECTION)
         .tips(&["request_policy:all_shards", "response_policy:agg_min"])
         .summary("Waits until other regions have the writes of this connection, or a time is over.")
         .arguments("numregions:integer timeout:integer")
-        .complexity("O(N) for N regions")
-        .since(SINCE);
+        .complexity("O(N) for N regions");
 }
 
 fn declare_changes(group: &mut Group<'_>, regions: &Arc<Regions>) {
@@ -68,29 +64,25 @@ fn declare_changes(group: &mut Group<'_>, regions: &Arc<Regions>) {
         .flags(flags)
         .summary("Links this region with the one at an address, or gives that a new address.")
         .arguments("host:string port:integer")
-        .complexity("O(1). In the background, O(N) for N shared keys.")
-        .since(SINCE);
+        .complexity("O(1). In the background, O(N) for N shared keys.");
     group
         .command_with("region|pause", Exactly(3), regions, pause)
         .flags(flags)
         .summary("Stops the exchange of writes with a region.")
         .arguments("name:string")
-        .complexity("O(1)")
-        .since(SINCE);
+        .complexity("O(1)");
     group
         .command_with("region|remove", Exactly(3), regions, remove)
         .flags(flags)
         .summary("Unlinks a region from all others. It keeps its keys.")
         .arguments("name:string")
-        .complexity("O(1)")
-        .since(SINCE);
+        .complexity("O(1)");
     group
         .command_with("region|resume", Exactly(3), regions, resume)
         .flags(flags)
         .summary("Continues the exchange of writes with a paused region.")
         .arguments("name:string")
-        .complexity("O(1)")
-        .since(SINCE);
+        .complexity("O(1)");
 }
 
 enum Change {

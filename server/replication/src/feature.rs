@@ -23,7 +23,7 @@ use crate::{commands, info};
 /// Adds replication to a server.
 pub fn install(assembly: &mut Assembly) -> Arc<Replication> {
     let replication = Arc::new(Replication::new(assembly));
-    commands::declare(assembly.commands(None), &replication);
+    commands::declare(assembly.commands(Some(Scope::Server)), &replication);
     commands::trim_slots::declare(assembly.commands(Some(Scope::Server)));
     assembly.replica_set = Some(Arc::clone(&replication) as _);
     let feature = Replicating { replication: Arc::clone(&replication), seeded: Mutex::default() };

@@ -34,7 +34,6 @@ const SHOWN_TO_TENANTS: &[&str] = &[
 
 pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
     group
-        .scoped(Scope::Server)
         .immediate_with("cluster|count-failure-reports", Exactly(3), mode, count_failure_reports)
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .tips(VARYING)
@@ -74,7 +73,6 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .complexity(FOR_EACH_NODE)
         .since("3.0.0");
     group
-        .scoped(Scope::Server)
         .immediate_with("cluster|replicas", Exactly(3), mode, replicas)
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .tips(VARYING)
@@ -91,7 +89,6 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .complexity("O(N) where N is the total number of cluster nodes")
         .since("7.0.0");
     group
-        .scoped(Scope::Server)
         .immediate_with("cluster|slaves", Exactly(3), mode, replicas)
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .tips(VARYING)

@@ -19,7 +19,6 @@ use ferrokit_redis::{Refusal, Result};
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::declaring::Group;
-use ferrokit_server_core::commands::tenancy::Scope;
 use ferrokit_server_core::system::lock;
 use ferrokit_server_core::tenants::definition::Definition;
 use ferrokit_server_regions::state::Regions;
@@ -35,7 +34,6 @@ const CLEARING_TIME_MAX: Duration = Duration::from_secs(300);
 
 pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
     group
-        .scoped(Scope::Server)
         .command_with("cluster|restoreslots", AtLeast(3), mode, restore)
         .flags(DECIDED)
         .summary("Takes keys from the tool cluster-restore, for slots that have no owner.")

@@ -10,7 +10,6 @@ use ferrokit_server_core::commands::builtin::connection::log_in_as;
 use ferrokit_server_core::commands::builtin::help;
 use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::declaring::Group;
-use ferrokit_server_core::commands::tenancy::Scope;
 use ferrokit_server_core::configuration::settings::primary::{Primary, parse_host};
 use ferrokit_server_replication::state::hooks::RegionHooks;
 use ferrokit_server_replication::state::role::{Renewal, Role};
@@ -30,7 +29,6 @@ const LAG_TIME: Duration = Duration::from_millis(200);
 
 pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
     group
-        .scoped(Scope::Server)
         .immediate_with("cluster|bumpepoch", Exactly(2), mode, bump_epoch)
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .tips(&["nondeterministic_output"])
@@ -38,7 +36,6 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .complexity("O(1)")
         .since("3.0.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|failover", AtLeast(2), mode, failover)
         .flags(DECIDED)
         .summary("Makes this replica the primary of its shard.")
@@ -46,7 +43,6 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .complexity("O(1)")
         .since("3.0.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|forget", Exactly(3), mode, forget)
         .flags(DECIDED)
         .summary("Removes a server from the whole cluster.")
@@ -54,7 +50,6 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .complexity("O(1)")
         .since("3.0.0");
     group
-        .scoped(Scope::Server)
         .immediate_with("cluster|forwarded", AtLeast(2), mode, forwarded)
         .flags(Flags::NO_AUTH | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE | Flags::ALLOW_BUSY)
         .secrets(|_, index| index > 1)
@@ -63,7 +58,6 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .complexity("O(1)")
         .since("7.4.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|meet", AtLeast(4), mode, meet)
         .flags(DECIDED)
         .summary("Makes one cluster with another server. One of the two must be alone.")
@@ -71,14 +65,12 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .complexity("O(1)")
         .since("3.0.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|recover", Exactly(2), mode, recover)
         .flags(DECIDED)
         .summary("Goes on without the servers that do not answer, after the loss of a majority.")
         .complexity("O(N) where N is the total number of Cluster nodes")
         .since("7.4.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|replicate", AtLeast(3), mode, replicate)
         .flags(DECIDED)
         .summary("Makes this server a replica of a primary, or this replica an empty primary.")
@@ -86,7 +78,6 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .complexity("O(1)")
         .since("3.0.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|reset", AtLeast(2), mode, reset)
         .flags(DECIDED)
         .summary("Makes a node forget its cluster.")
@@ -94,14 +85,12 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .complexity("O(1)")
         .since("3.0.0");
     group
-        .scoped(Scope::Server)
         .immediate_with("cluster|saveconfig", Exactly(2), mode, save_config)
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .summary("Has nothing to do, since each change is stored when it is decided.")
         .complexity("O(1)")
         .since("3.0.0");
     group
-        .scoped(Scope::Server)
         .immediate_with("cluster|set-config-epoch", Exactly(3), mode, set_config_epoch)
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .summary("Checks that this server is alone. The Raft group makes the epochs.")

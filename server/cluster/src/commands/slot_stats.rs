@@ -10,7 +10,6 @@ use ferrokit_redis::{Refusal, Result};
 use ferrokit_server_core::commands::builtin::arguments::slot_at;
 use ferrokit_server_core::commands::context::{Context, Origin};
 use ferrokit_server_core::commands::declaring::Group;
-use ferrokit_server_core::commands::tenancy::Scope;
 use ferrokit_slots::wire::Shard;
 use ferrokit_slots::{SLOTS, Slot, SlotSet, Volume, slot_of};
 
@@ -36,7 +35,6 @@ struct Ranking {
 
 pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
     group
-        .scoped(Scope::Server)
         .command_with("cluster|slot-stats", AtLeast(4), mode, async |cx, mode| {
             Box::pin(slot_stats(cx, mode)).await
         })

@@ -66,7 +66,6 @@ fn declare_keys(group: &mut Group<'_>, mode: &Mode) {
 
 fn declare_owners(group: &mut Group<'_>, mode: &Mode) {
     group
-        .scoped(Scope::Server)
         .command_with("cluster|addslots", AtLeast(3), mode, async |cx, mode| {
             add(cx, mode, &listed_slots(cx, mode)?).await
         })
@@ -76,7 +75,6 @@ fn declare_owners(group: &mut Group<'_>, mode: &Mode) {
         .complexity(FOR_EACH_SLOT)
         .since("3.0.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|addslotsrange", AtLeast(4), mode, async |cx, mode| {
             add(cx, mode, &all_ranges(cx, mode)?).await
         })
@@ -86,7 +84,6 @@ fn declare_owners(group: &mut Group<'_>, mode: &Mode) {
         .complexity(FOR_EACH_SLOT)
         .since("7.0.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|delslots", AtLeast(3), mode, async |cx, mode| {
             delete(cx, mode, &listed_slots(cx, mode)?).await
         })
@@ -96,7 +93,6 @@ fn declare_owners(group: &mut Group<'_>, mode: &Mode) {
         .complexity(FOR_EACH_SLOT)
         .since("3.0.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|delslotsrange", AtLeast(4), mode, async |cx, mode| {
             delete(cx, mode, &all_ranges(cx, mode)?).await
         })
@@ -106,7 +102,6 @@ fn declare_owners(group: &mut Group<'_>, mode: &Mode) {
         .complexity(FOR_EACH_SLOT)
         .since("7.0.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|purgeslots", AtLeast(4), mode, purge)
         .flags(DECIDED)
         .summary("Deletes this shard's keys in ranges of slots that other shards own.")
@@ -114,7 +109,6 @@ fn declare_owners(group: &mut Group<'_>, mode: &Mode) {
         .complexity("O(N) for the N keys of the server")
         .since("7.4.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|flushslots", Exactly(2), mode, flush)
         .flags(DECIDED)
         .summary("Takes all slots from this primary, which must have no keys.")
@@ -124,7 +118,6 @@ fn declare_owners(group: &mut Group<'_>, mode: &Mode) {
 
 fn declare_moves(group: &mut Group<'_>, mode: &Mode) {
     group
-        .scoped(Scope::Server)
         .command_with("cluster|cancelslotmigrations", Exactly(2), mode, async |cx, mode| {
             decide(cx, mode, Order::CancelMoves(0)).await
         })
@@ -133,7 +126,6 @@ fn declare_moves(group: &mut Group<'_>, mode: &Mode) {
         .complexity("O(1)")
         .since("9.0.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|flushslot", AtLeast(3), mode, flush_slot)
         .flags(Flags::WRITE | Flags::ADMIN)
         .categories(Categories::KEYSPACE)
@@ -142,22 +134,19 @@ fn declare_moves(group: &mut Group<'_>, mode: &Mode) {
         .complexity("O(N) where N is the number of keys in the shard")
         .since("9.0.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|getslotmigrations", Exactly(2), mode, list_moves)
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .tips(&["nondeterministic_output"])
         .summary("Lists the moves that are not done, and how far they are.")
         .complexity("O(N) where N is the number of moves")
         .since("9.0.0");
-    group
-        .scoped(Scope::Server).command_with("cluster|migrateslots", AtLeast(7), mode, migrate)
+    group.command_with("cluster|migrateslots", AtLeast(7), mode, migrate)
         .flags(DECIDED)
         .summary("Begins to move slots to other primaries.")
         .arguments("move{slotsrange=SLOTSRANGE range{start-slot:integer end-slot:integer}... node-id:string=NODE}...")
         .complexity(FOR_EACH_SLOT)
         .since("9.0.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|rebalance", AtLeast(2), mode, rebalance)
         .flags(DECIDED)
         .summary("Begins to spread slots and replicas evenly over the servers and their zones.")
@@ -167,7 +156,6 @@ fn declare_moves(group: &mut Group<'_>, mode: &Mode) {
         .complexity("O(N) where N is the number of slots")
         .since("7.4.0");
     group
-        .scoped(Scope::Server)
         .command_with("cluster|setslot", AtLeast(4), mode, set_slot)
         .flags(DECIDED)
         .summary("Moves one slot with its keys, as the tools of Redis ask for it.")

@@ -22,19 +22,20 @@ use super::tenancy::Scope;
 #[derive(Default)]
 pub struct Commands {
     pub entries: Vec<CommandEntry>,
-    /// The scope of the file that declares, if all its commands have the same.
+    /// The scope of the commands that name none, in the file that declares.
     pub scope: Option<Scope>,
 }
 
 impl Commands {
     /// Begins commands that have this section of the documentation and these categories.
     pub fn group(&mut self, name: &'static str, categories: Categories) -> Group<'_> {
-        let treatment = Treatment::empty();
         Group {
             commands: self,
             name,
             categories,
-            treatment,
+            since: None,
+            common_treatment: Treatment::empty(),
+            treatment: Treatment::empty(),
             scope: None,
             script: None,
             count_puts: None,
@@ -47,6 +48,8 @@ pub struct Group<'c> {
     commands: &'c mut Commands,
     name: &'static str,
     categories: Categories,
+    since: Option<&'static str>,
+    common_treatment: Treatment,
     treatment: Treatment,
     scope: Option<Scope>,
     script: Option<ScriptSource>,
@@ -54,6 +57,16 @@ pub struct Group<'c> {
 }
 
 impl Group<'_> {
+    /// Names the version that added the commands, except those that name their own.
+    pub fn since(self, version: &'static str) -> Self {
+        Self { since: Some(version), ..self }
+    }
+
+    /// Gives all commands a treatment.
+    pub fn all_treated(self, common_treatment: Treatment) -> Self {
+        Self { common_treatment, ..self }
+    }
+
     /// Gives the next command a treatment.
     pub fn treated(&mut self, treatment: Treatment) -> &mut Self {
         self.treatment = treatment;
@@ -131,6 +144,8 @@ impl Group<'_> {
         let index = entries.len();
         let mut entry = CommandEntry::new(Declaration::new(name, arity), handler);
         entry.treatment = std::mem::replace(&mut self.treatment, Treatment::empty());
+        entry.treatment |= self.common_treatment;
+        entry.declaration.since = self.since;
         entry.scope = self.scope.take().or(self.commands.scope);
         entry.script = self.script.take();
         entry.count_puts = self.count_puts.take();

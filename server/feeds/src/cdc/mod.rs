@@ -34,9 +34,11 @@ const LISTING_TIME: Duration = Duration::from_millis(100);
 
 pub(crate) fn declare(commands: &mut Commands) {
     // A feed shows values of every type, and can stop writes. So `+@stream` must not grant these.
-    let mut group = commands.group("cdc", Categories::DANGEROUS);
+    let mut group = commands
+        .group("cdc", Categories::DANGEROUS)
+        .since(SINCE)
+        .all_treated(Treatment::NAMES_FEED);
     group
-        .treated(Treatment::NAMES_FEED)
         .command("cdc.alter", AtLeast(4), alter)
         .flags(CHANGES_FEEDS)
         .keys(Keys::at(1, Access::CHANGED))
@@ -45,10 +47,8 @@ pub(crate) fn declare(commands: &mut Commands) {
             "feed:key [entries:integer=MAXLEN] [policy=ONFULL(drop=DROP|refuse=REFUSE)] \
              [old=BEFORE(yes=YES|no=NO)]",
         )
-        .complexity("O(log N)")
-        .since(SINCE);
+        .complexity("O(log N)");
     group
-        .treated(Treatment::NAMES_FEED)
         .command("cdc.create", AtLeast(2), create)
         .flags(CHANGES_FEEDS | Flags::DENYOOM)
         .keys(Keys::at(1, Access::WRITTEN))
@@ -57,28 +57,23 @@ pub(crate) fn declare(commands: &mut Commands) {
             "feed:key [prefix:string=PREFIX..+] [snapshot=SNAPSHOT] [entries:integer=MAXLEN] \
              [policy=ONFULL(drop=DROP|refuse=REFUSE)] [before=BEFORE]",
         )
-        .complexity("O(1), and O(N) for the N keys of the database in the background")
-        .since(SINCE);
+        .complexity("O(1), and O(N) for the N keys of the database in the background");
     group
-        .treated(Treatment::NAMES_FEED)
         .command("cdc.drop", Exactly(2), drop)
         .flags(CHANGES_FEEDS)
         .keys(Keys::at(1, Access::RM.union(Access::DELETE)))
         .summary("Removes a feed with its entries.")
         .arguments("feed:key")
-        .complexity("O(1)")
-        .since(SINCE);
+        .complexity("O(1)");
     group
-        .treated(Treatment::NAMES_FEED)
         .command("cdc.snapshot", Exactly(2), snapshot)
         .flags(CHANGES_FEEDS | Flags::DENYOOM)
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Has a feed list its keys again.")
         .arguments("feed:key")
-        .complexity("O(1), and O(N) for the N keys of the database in the background")
-        .since(SINCE);
+        .complexity("O(1), and O(N) for the N keys of the database in the background");
 
-    let mut group = commands.group("cdc", Categories::STREAM);
+    let mut group = commands.group("cdc", Categories::STREAM).since(SINCE);
     group
         .treated(Treatment::NAMES_FEED)
         .command("cdc.info", Exactly(2), reports::info)
@@ -87,14 +82,12 @@ pub(crate) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output"])
         .summary("Describes a feed, and how far its consumers are behind.")
         .arguments("feed:key")
-        .complexity("O(G log N) for G groups")
-        .since(SINCE);
+        .complexity("O(G log N) for G groups");
     group
         .command("cdc.list", Exactly(1), reports::list)
         .flags(Flags::READONLY | Flags::ALL_SHARDS)
         .summary("Names the feeds of the database.")
-        .complexity("O(N) for N feeds")
-        .since(SINCE);
+        .complexity("O(N) for N feeds");
     group
         .treated(Treatment::NAMES_FEED)
         .command("cdc.parts", Exactly(2), reports::parts)
@@ -103,8 +96,7 @@ pub(crate) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output"])
         .summary("Names the streams of a feed. In a cluster every shard has at least one.")
         .arguments("feed:key")
-        .complexity("O(N) for N streams")
-        .since(SINCE);
+        .complexity("O(N) for N streams");
 }
 
 /// Parses MAXLEN or ONFULL with its argument. Returns `false` for any other word.

@@ -36,7 +36,7 @@ macro_rules! with_options {
 
 pub(crate) fn declare(commands: &mut Commands, pipelines: &Arc<Pipelines>) {
     let common = Flags::NOSCRIPT | Flags::UNDECLARED_KEYS | Flags::ALL_SHARDS;
-    let mut group = commands.group("pipeline", Categories::DANGEROUS);
+    let mut group = commands.group("pipeline", Categories::DANGEROUS).since(SINCE);
     group
         .command_with("pipeline.create", AtLeast(7), pipelines, manage::create)
         .flags(common | Flags::WRITE | Flags::DENYOOM)
@@ -46,8 +46,7 @@ pub(crate) fn declare(commands: &mut Commands, pipelines: &Arc<Pipelines>) {
              destination=TO(stream{key:string=STREAM [length:integer=MAXLEN]}|sink:string=SINK) \
              [id:string=START] [paused=PAUSED]"
         ))
-        .complexity("O(N) for N bytes of all definitions")
-        .since(SINCE);
+        .complexity("O(N) for N bytes of all definitions");
     group
         .command_with("pipeline.alter", AtLeast(3), pipelines, manage::alter)
         .flags(common | Flags::WRITE | Flags::DENYOOM)
@@ -57,51 +56,44 @@ pub(crate) fn declare(commands: &mut Commands, pipelines: &Arc<Pipelines>) {
              [destination=TO(stream{key:string=STREAM [length:integer=MAXLEN]}|sink:string=SINK)] \
              [nofunction=NOFUNCTION] [nodeadletter=NODEADLETTER]"
         ))
-        .complexity("O(N) for N bytes of all definitions")
-        .since(SINCE);
+        .complexity("O(N) for N bytes of all definitions");
     group
         .command_with("pipeline.pause", Exactly(2), pipelines, manage::pause)
         .flags(common | Flags::WRITE)
         .summary("Stops the deliveries of a pipeline, which keeps its position.")
         .arguments("name:string")
-        .complexity("O(N) for N bytes of all definitions")
-        .since(SINCE);
+        .complexity("O(N) for N bytes of all definitions");
     group
         .command_with("pipeline.resume", Exactly(2), pipelines, manage::resume)
         .flags(common | Flags::WRITE)
         .summary("Lets a paused pipeline continue.")
         .arguments("name:string")
-        .complexity("O(N) for N bytes of all definitions")
-        .since(SINCE);
+        .complexity("O(N) for N bytes of all definitions");
     group
         .command_with("pipeline.rewind", AtLeast(3), pipelines, manage::rewind)
         .flags(common | Flags::WRITE)
         .summary("Makes a pipeline continue after an ID of its source, and counts what follows.")
         .arguments("name:string id:string")
-        .complexity("O(N) for N bytes of all definitions")
-        .since(SINCE);
+        .complexity("O(N) for N bytes of all definitions");
     group
         .command_with("pipeline.drop", Exactly(2), pipelines, manage::drop)
         .flags(common | Flags::WRITE)
         .summary("Removes a pipeline and its position. Its streams stay.")
         .arguments("name:string")
-        .complexity("O(N) for N bytes of all definitions")
-        .since(SINCE);
-    let mut group = commands.group("pipeline", Categories::empty());
+        .complexity("O(N) for N bytes of all definitions");
+    let mut group = commands.group("pipeline", Categories::empty()).since(SINCE);
     group
         .command_with("pipeline.list", Exactly(1), pipelines, reports::list)
         .flags(common | Flags::READONLY)
         .summary("Names the pipelines whose sources the user may read.")
-        .complexity("O(N) for N pipelines")
-        .since(SINCE);
+        .complexity("O(N) for N pipelines");
     group
         .command_with("pipeline.info", Exactly(2), pipelines, reports::info)
         .flags(common | Flags::READONLY)
         .tips(&["nondeterministic_output"])
         .summary("Describes a pipeline: its definition, state, position and counters.")
         .arguments("name:string")
-        .complexity("O(log N) for N entries of the source")
-        .since(SINCE);
+        .complexity("O(log N) for N entries of the source");
     group
         .command_with("pipeline.append", AtLeast(9), pipelines, append::append)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::NOSCRIPT | Flags::NO_MULTI)
@@ -111,8 +103,7 @@ pub(crate) fn declare(commands: &mut Commands, pipelines: &Arc<Pipelines>) {
             "key:key name:string epoch:integer origin:string \
              entry{id:string count:integer data{field:string value:string}...}...",
         )
-        .complexity("O(N) for N entries")
-        .since(SINCE);
+        .complexity("O(N) for N entries");
 }
 
 /// Whether a key belongs to this server's shard.

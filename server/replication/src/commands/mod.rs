@@ -18,7 +18,6 @@ use crate::state::Replication;
 pub(crate) fn declare(commands: &mut Commands, replication: &Arc<Replication>) {
     let mut group = commands.group("server", Categories::empty());
     group
-        .scoped(Scope::Server)
         .immediate_with("failover", AtLeast(1), replication, roles::failover)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::STALE)
         .summary("Exchanges the roles of this server and a replica, without losing a write.")
@@ -29,28 +28,24 @@ pub(crate) fn declare(commands: &mut Commands, replication: &Arc<Replication>) {
         .complexity("O(1)")
         .since("6.2.0");
     group
-        .scoped(Scope::Server)
         .command_with("psync", AtLeast(3), replication, syncs::psync)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_ASYNC_LOADING | Flags::NO_MULTI)
         .summary("Makes this connection the link of a replica.")
         .arguments("replicationid:string offset:integer")
         .since("2.8.0");
     group
-        .scoped(Scope::Server)
         .immediate_with("replconf", AtLeast(1), replication, syncs::replconf)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE | Flags::ALLOW_BUSY)
         .summary("Tells a primary about its replica.")
         .complexity("O(1)")
         .since("3.0.0");
     group
-        .scoped(Scope::Server)
         .immediate_with("sync", Exactly(1), replication, syncs::sync)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_ASYNC_LOADING | Flags::NO_MULTI)
         .summary("Sends the data as an RDB file, for redis-cli --rdb.")
         .since("1.0.0");
     group
         .treated(Treatment::DURING_SYNC)
-        .scoped(Scope::Server)
         .command_with("replicaof", Exactly(3), replication, roles::replica_of)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::STALE | Flags::NO_ASYNC_LOADING)
         .summary("Makes this server follow another, or stand on its own.")
@@ -67,7 +62,6 @@ pub(crate) fn declare(commands: &mut Commands, replication: &Arc<Replication>) {
         .since("2.8.12");
     group
         .treated(Treatment::DURING_SYNC)
-        .scoped(Scope::Server)
         .command_with("slaveof", Exactly(3), replication, roles::replica_of)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::STALE | Flags::NO_ASYNC_LOADING)
         .summary("The former name of REPLICAOF.")

@@ -36,8 +36,7 @@ pub(super) fn declare(group: &mut Group<'_>, peers: &Peers) {
             "Creates a tenant from an RDB file in the server's directory, or replaces its data.",
         )
         .arguments("name:string file:string [replace=REPLACE] [skip=SKIPUNSUPPORTED]")
-        .complexity("O(N) where N is the size of the file.")
-        .since("8.8.0");
+        .complexity("O(N) where N is the size of the file.");
 }
 
 async fn import(cx: &mut Context<'_>, peers: &Peers) -> Outcome {

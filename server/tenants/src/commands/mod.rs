@@ -52,41 +52,37 @@ pub(crate) struct Peers {
 }
 
 pub(crate) fn declare(commands: &mut Commands, peers: &Peers) {
-    let mut group = commands.group("server", Categories::empty());
-    group.container("tenant").summary("Manages the tenants that share the server.").since("8.8.0");
+    let mut group = commands.group("server", Categories::empty()).since("8.8.0");
+    group.container("tenant").summary("Manages the tenants that share the server.");
     group
         .treated(Treatment::ON_EMPTY_SHARDS)
         .command("tenant|alter", AtLeast(5), alter)
         .flags(WRITES | Flags::ALL_SHARDS)
         .summary("Changes the quotas of a tenant.")
         .arguments(OPTIONS)
-        .complexity("O(1)")
-        .since("8.8.0");
+        .complexity("O(1)");
     group
         .treated(Treatment::ON_EMPTY_SHARDS)
         .command_with("tenant|create", AtLeast(3), peers, create)
         .flags(WRITES | Flags::ALL_SHARDS)
         .summary("Adds a tenant.")
         .arguments(OPTIONS)
-        .complexity("O(1)")
-        .since("8.8.0");
+        .complexity("O(1)");
     group
         .treated(Treatment::ON_EMPTY_SHARDS)
         .command("tenant|drop", Exactly(3), drop_tenant)
         .flags(WRITES | Flags::ALL_SHARDS)
         .summary("Removes a tenant with all its data, and disconnects its clients.")
         .arguments("name:string")
-        .complexity("O(1)")
-        .since("8.8.0");
+        .complexity("O(1)");
     group
         .treated(Treatment::ON_EMPTY_SHARDS)
         .command("tenant|erase", Exactly(3), erase)
         .flags(WRITES | Flags::ALL_SHARDS)
         .summary("Drops a tenant, and begins to remove its data from the files of the store.")
         .arguments("name:string")
-        .complexity("O(1). In the background, O(N) where N is the size of the store.")
-        .since("8.8.0");
-    group.help("tenant|help").since("8.8.0");
+        .complexity("O(1). In the background, O(N) where N is the size of the store.");
+    group.help("tenant|help");
     import::declare(&mut group, peers);
     reports::declare(&mut group);
 }

@@ -16,21 +16,18 @@ pub(super) fn declare(group: &mut Group<'_>) {
         .command("tenant|erasures", Exactly(2), erasures)
         .flags(READS)
         .summary("Shows how far each erasure is, and which copies may still have its data.")
-        .complexity("O(N) where N is the number of erasures.")
-        .since("8.8.0");
+        .complexity("O(N) where N is the number of erasures.");
     group
         .immediate("tenant|info", Exactly(3), info)
         .flags(READS)
         .summary("Shows the quotas and the usage of a tenant.")
         .arguments("name:string")
-        .complexity("O(1)")
-        .since("8.8.0");
+        .complexity("O(1)");
     group
         .immediate("tenant|list", Exactly(2), list)
         .flags(READS)
         .summary("Names all tenants.")
-        .complexity("O(N) where N is the number of tenants.")
-        .since("8.8.0");
+        .complexity("O(N) where N is the number of tenants.");
 }
 
 fn list(cx: &mut Context<'_>) -> Outcome {

@@ -18,20 +18,18 @@ use crate::commands::permission;
 use crate::commands::tenancy::Scope;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("server", Categories::empty());
+    let mut group = commands.group("server", Categories::empty()).since("6.0.0");
     group
         .scoped(Scope::Tenant)
         .container("acl")
-        .summary("Access control lists: users and what they may run.")
-        .since("6.0.0");
+        .summary("Access control lists: users and what they may run.");
     group
         .scoped(Scope::Tenant)
         .immediate("acl|cat", AtLeast(2), cat)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Names the command categories, or the commands of one of them.")
         .arguments("[category:string]")
-        .complexity("O(1) since the categories and commands are a fixed set.")
-        .since("6.0.0");
+        .complexity("O(1) since the categories and commands are a fixed set.");
     group
         .scoped(Scope::Server)
         .immediate("acl|deluser", AtLeast(3), delete_users)
@@ -39,8 +37,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .secrets(|_, index| index > 1)
         .summary("Removes users and disconnects their clients.")
         .arguments("username:string...")
-        .complexity("O(1) amortized time considering the typical user.")
-        .since("6.0.0");
+        .complexity("O(1) amortized time considering the typical user.");
     group
         .scoped(Scope::Server)
         .immediate("acl|dryrun", AtLeast(4), dry_run)
@@ -56,8 +53,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Makes up a random password.")
         .arguments("[bits:integer]")
-        .complexity("O(1)")
-        .since("6.0.0");
+        .complexity("O(1)");
     group
         .scoped(Scope::Server)
         .immediate("acl|getuser", Exactly(3), get_user)
@@ -69,39 +65,34 @@ pub(super) fn declare(commands: &mut Commands) {
             "O(N). Where N is the number of password, command and pattern rules that the \
                  user has.",
         )
-        .since("6.0.0")
         .changed("6.2.0", "Rules can name channels.")
         .changed("7.0.0", "Shows selectors; patterns of keys and channels are shown as rules.");
-    group.scoped(Scope::Tenant).help("acl|help").since("6.0.0");
+    group.scoped(Scope::Tenant).help("acl|help");
     group
         .scoped(Scope::Server)
         .immediate("acl|list", Exactly(2), list)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Shows every user as a line of an ACL file.")
-        .complexity("O(N). Where N is the number of configured users.")
-        .since("6.0.0");
+        .complexity("O(N). Where N is the number of configured users.");
     group
         .scoped(Scope::Server)
         .command("acl|load", Exactly(2), load)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Reads the users from the ACL file again.")
-        .complexity("O(N). Where N is the number of configured users.")
-        .since("6.0.0");
+        .complexity("O(N). Where N is the number of configured users.");
     group
         .scoped(Scope::Server)
         .immediate("acl|log", AtLeast(2), log)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Shows attempts that were denied, or forgets them.")
         .arguments("[operation(count:integer|reset=RESET)]")
-        .complexity("O(N) with N being the number of entries shown.")
-        .since("6.0.0");
+        .complexity("O(N) with N being the number of entries shown.");
     group
         .scoped(Scope::Server)
         .command("acl|save", Exactly(2), save)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Writes the users to the ACL file.")
-        .complexity("O(N). Where N is the number of configured users.")
-        .since("6.0.0");
+        .complexity("O(N). Where N is the number of configured users.");
     group
         .scoped(Scope::Server)
         .immediate("acl|setuser", AtLeast(3), set_user)
@@ -110,7 +101,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Adds a user, or changes what a user is allowed to do.")
         .arguments("username:string [rule:string...]")
         .complexity("O(N). Where N is the number of rules provided.")
-        .since("6.0.0")
         .changed("6.2.0", "Rules can name channels.")
         .changed("7.0.0", "Rules can form selectors and tell reads of a key from writes.");
     group
@@ -118,15 +108,13 @@ pub(super) fn declare(commands: &mut Commands) {
         .immediate("acl|users", Exactly(2), users)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Names all users.")
-        .complexity("O(N). Where N is the number of configured users.")
-        .since("6.0.0");
+        .complexity("O(N). Where N is the number of configured users.");
     group
         .scoped(Scope::Tenant)
         .immediate("acl|whoami", Exactly(2), who_am_i)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Names the user this connection belongs to.")
-        .complexity("O(1)")
-        .since("6.0.0");
+        .complexity("O(1)");
 }
 
 /// `ACL CAT [category]`: the categories, or the commands of one.

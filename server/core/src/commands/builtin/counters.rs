@@ -9,39 +9,35 @@ use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("string", Categories::STRING);
+    let mut group = commands.group("string", Categories::STRING).since("1.0.0");
     group
         .command("decr", Exactly(2), decr)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::ACCESS | Access::UPDATE))
         .summary("Subtracts one from the integer in a key; a missing key counts as 0.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .command("decrby", Exactly(3), decr_by)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::ACCESS | Access::UPDATE))
         .summary("Subtracts a number from the integer in a key; a missing key counts as 0.")
         .arguments("key:key decrement:integer")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .command("incr", Exactly(2), incr)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::ACCESS | Access::UPDATE))
         .summary("Adds one to the integer in a key; a missing key counts as 0.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .command("incrby", Exactly(3), incr_by)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::ACCESS | Access::UPDATE))
         .summary("Adds a number to the integer in a key; a missing key counts as 0.")
         .arguments("key:key increment:integer")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .command("incrbyfloat", Exactly(3), incr_by_float)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)

@@ -14,15 +14,14 @@ use crate::commands::entry::Treatment;
 const COUNTED_BYTES_MAX: usize = 128 << 10;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("server", Categories::empty());
+    let mut group = commands.group("server", Categories::empty()).since("1.0.0");
     group
         .command("dbsize", Exactly(1), db_size)
         .flags(Flags::READONLY | Flags::FAST)
         .categories(Categories::KEYSPACE)
         .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
         .summary("Counts the keys of the selected database.")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .command("flushall", AtLeast(1), flush_all)
         .flags(Flags::WRITE)
@@ -31,7 +30,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Empties all databases.")
         .arguments("[flush-type(async=ASYNC@4.0.0|sync=SYNC@6.2.0)]")
         .complexity("O(1)")
-        .since("1.0.0")
         .changed("4.0.0", "`ASYNC` frees memory in the background.")
         .changed("6.2.0", "`SYNC` frees memory before it answers.");
     group
@@ -42,7 +40,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Empties the selected database.")
         .arguments("[flush-type(async=ASYNC@4.0.0|sync=SYNC@6.2.0)]")
         .complexity("O(1)")
-        .since("1.0.0")
         .changed("4.0.0", "`ASYNC` frees memory in the background.")
         .changed("6.2.0", "`SYNC` frees memory before it answers.");
     group
@@ -53,8 +50,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .categories(Categories::CONNECTION)
         .summary("Switches this connection to another database.")
         .arguments("index:integer")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .command("swapdb", Exactly(3), swap_db)
         .flags(Flags::WRITE | Flags::FAST)

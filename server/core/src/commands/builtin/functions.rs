@@ -23,75 +23,60 @@ pub(super) fn declare(commands: &mut Commands) {
         .container("function")
         .summary("Manages libraries of functions that run in the server.")
         .since("7.0.0");
+    let mut group = commands.group("scripting", Categories::SCRIPTING).since("7.0.0");
     group
         .command("function|delete", Exactly(3), delete)
         .flags(Flags::WRITE | Flags::NOSCRIPT)
-        .categories(Categories::SCRIPTING)
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .summary("Removes a library.")
         .arguments("library-name:string")
-        .complexity("O(N) for N bytes of all libraries")
-        .since("7.0.0");
+        .complexity("O(N) for N bytes of all libraries");
     group
         .immediate("function|dump", Exactly(2), dump)
         .flags(Flags::NOSCRIPT)
-        .categories(Categories::SCRIPTING)
         .summary("Exports all libraries as one payload.")
-        .complexity("O(N) for N bytes of all libraries")
-        .since("7.0.0");
+        .complexity("O(N) for N bytes of all libraries");
     group
         .command("function|flush", AtLeast(2), flush)
         .flags(Flags::WRITE | Flags::NOSCRIPT)
-        .categories(Categories::SCRIPTING)
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .summary("Removes every library.")
         .arguments("[flush-type(async=ASYNC|sync=SYNC)]")
-        .complexity("O(N) for N functions")
-        .since("7.0.0");
-    group.help("function|help").categories(Categories::SCRIPTING).since("7.0.0");
+        .complexity("O(N) for N functions");
+    group.help("function|help");
     group
         .immediate("function|kill", Exactly(2), kill)
         .flags(Flags::NOSCRIPT | Flags::ALLOW_BUSY)
-        .categories(Categories::SCRIPTING)
         .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
         .summary("Stops a running function that has not written yet.")
-        .complexity("O(1)")
-        .since("7.0.0");
+        .complexity("O(1)");
     group
         .immediate("function|list", AtLeast(2), list)
         .flags(Flags::NOSCRIPT)
-        .categories(Categories::SCRIPTING)
         .tips(&["nondeterministic_output_order"])
         .summary("Describes the libraries that are loaded.")
         .arguments("[library-name-pattern:string=LIBRARYNAME] [withcode=WITHCODE]")
-        .complexity("O(N) for N functions")
-        .since("7.0.0");
+        .complexity("O(N) for N functions");
     group
         .command("function|load", AtLeast(3), load)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::NOSCRIPT)
-        .categories(Categories::SCRIPTING)
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .summary("Adds or replaces a library.")
         .arguments("[replace=REPLACE] function-code:string")
-        .complexity("O(N) for N bytes of all libraries")
-        .since("7.0.0");
+        .complexity("O(N) for N bytes of all libraries");
     group
         .command("function|restore", AtLeast(3), restore)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::NOSCRIPT)
-        .categories(Categories::SCRIPTING)
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .summary("Imports the libraries of a payload.")
         .arguments("serialized-value:string [policy(flush=FLUSH|append=APPEND|replace=REPLACE)]")
-        .complexity("O(N) for N bytes of all libraries")
-        .since("7.0.0");
+        .complexity("O(N) for N bytes of all libraries");
     group
         .immediate("function|stats", Exactly(2), stats)
         .flags(Flags::NOSCRIPT | Flags::ALLOW_BUSY)
-        .categories(Categories::SCRIPTING)
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
         .summary("Describes the function that is running and the engines there are.")
-        .complexity("O(1)")
-        .since("7.0.0");
+        .complexity("O(1)");
 }
 
 /// `FUNCTION LOAD [REPLACE] code`.

@@ -18,26 +18,21 @@ const FLAGS: Flags = Flags::ADMIN.union(Flags::NOSCRIPT);
 const TIPS: &[&str] = &["request_policy:special"];
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("server", Categories::empty());
-    group
-        .container("hotkeys")
-        .summary("Finds the keys that take the most time and traffic.")
-        .since("8.6.0");
+    let mut group = commands.group("server", Categories::empty()).since("8.6.0");
+    group.container("hotkeys").summary("Finds the keys that take the most time and traffic.");
     group
         .immediate("hotkeys|get", Exactly(2), get)
         .flags(FLAGS)
         .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
         .summary("Reports on the running or the last collection.")
-        .complexity("O(1)")
-        .since("8.6.0");
+        .complexity("O(1)");
     group.help("hotkeys|help").since("8.6.1");
     group
         .immediate("hotkeys|reset", Exactly(2), reset)
         .flags(FLAGS)
         .tips(TIPS)
         .summary("Forgets the last collection.")
-        .complexity("O(1)")
-        .since("8.6.0");
+        .complexity("O(1)");
     group
         .immediate("hotkeys|start", AtLeast(2), start)
         .flags(FLAGS)
@@ -48,15 +43,13 @@ pub(super) fn declare(commands: &mut Commands) {
              [seconds:integer=DURATION] [ratio:integer=SAMPLE] \
              [slots=SLOTS{count:integer slot:integer...}]",
         )
-        .complexity("O(1)")
-        .since("8.6.0");
+        .complexity("O(1)");
     group
         .immediate("hotkeys|stop", Exactly(2), stop)
         .flags(FLAGS)
         .tips(TIPS)
         .summary("Ends the collection, and keeps its results.")
-        .complexity("O(1)")
-        .since("8.6.0");
+        .complexity("O(1)");
 }
 
 fn start(cx: &mut Context<'_>) -> Outcome {

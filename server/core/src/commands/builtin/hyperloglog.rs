@@ -9,15 +9,14 @@ use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("hyperloglog", Categories::HYPERLOGLOG);
+    let mut group = commands.group("hyperloglog", Categories::HYPERLOGLOG).since("2.8.9");
     group
         .command("pfadd", AtLeast(2), pf_add)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::INSERT))
         .summary("Counts elements in a HyperLogLog, which is created where there is none.")
         .arguments("key:key [element:string...]")
-        .complexity("O(1) to add every element.")
-        .since("2.8.9");
+        .complexity("O(1) to add every element.");
     group
         .command("pfcount", AtLeast(2), pf_count)
         .flags(Flags::READONLY | Flags::MAY_REPLICATE)
@@ -31,8 +30,7 @@ pub(super) fn declare(commands: &mut Commands) {
             "O(1) with a very small average constant time when called with a single key. \
                  O(N) with N being the number of keys, and much bigger constant times, when \
                  called with multiple keys.",
-        )
-        .since("2.8.9");
+        );
     group
         .command("pfdebug", Exactly(3), pf_debug)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::ADMIN)
@@ -40,7 +38,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Shows how a HyperLogLog is stored; for tests.")
         .arguments("subcommand:string key:key")
         .complexity("N/A")
-        .since("2.8.9")
         .internal();
     group
         .command("pfmerge", AtLeast(2), pf_merge)
@@ -49,14 +46,12 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::rest(2, Access::READ))
         .summary("Unites HyperLogLogs in one key.")
         .arguments("destkey:key [sourcekey:key#1...]")
-        .complexity("O(N) to merge N HyperLogLogs, but with high constant times.")
-        .since("2.8.9");
+        .complexity("O(N) to merge N HyperLogLogs, but with high constant times.");
     group
         .immediate("pfselftest", Exactly(1), pf_self_test)
         .flags(Flags::ADMIN)
         .summary("Checks the HyperLogLog implementation; for tests.")
         .complexity("N/A")
-        .since("2.8.9")
         .internal();
 }
 

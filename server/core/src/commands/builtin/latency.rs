@@ -13,27 +13,22 @@ use crate::commands::entry::CommandEntry;
 use crate::statistics::{Distribution, Sample, Series};
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("server", Categories::empty());
-    group
-        .container("latency")
-        .summary("Shows which events delayed the server, and for how long.")
-        .since("2.8.13");
+    let mut group = commands.group("server", Categories::empty()).since("2.8.13");
+    group.container("latency").summary("Shows which events delayed the server, and for how long.");
     group
         .immediate("latency|doctor", Exactly(2), doctor)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"])
         .summary("Explains in words what delayed the server.")
-        .complexity("O(1)")
-        .since("2.8.13");
+        .complexity("O(1)");
     group
         .immediate("latency|graph", Exactly(3), graph)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"])
         .summary("Draws the delays of one event as text.")
         .arguments("event:string")
-        .complexity("O(1)")
-        .since("2.8.13");
-    group.help("latency|help").since("2.8.13");
+        .complexity("O(1)");
+    group.help("latency|help");
     group
         .immediate("latency|histogram", AtLeast(2), histogram)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
@@ -51,23 +46,20 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"])
         .summary("Lists when one event caused delays, and how long they were.")
         .arguments("event:string")
-        .complexity("O(1)")
-        .since("2.8.13");
+        .complexity("O(1)");
     group
         .immediate("latency|latest", Exactly(2), latest)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"])
         .summary("Shows the last and the longest delay of each event.")
-        .complexity("O(1)")
-        .since("2.8.13");
+        .complexity("O(1)");
     group
         .immediate("latency|reset", AtLeast(2), reset)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .tips(&["request_policy:all_nodes", "response_policy:agg_sum"])
         .summary("Forgets the delays that were recorded.")
         .arguments("[event:string...]")
-        .complexity("O(1)")
-        .since("2.8.13");
+        .complexity("O(1)");
 }
 
 fn number(number: u64) -> i64 {

@@ -14,41 +14,33 @@ use crate::system::allocator;
 use crate::system::process::ProcessMemory;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("server", Categories::empty());
-    group
-        .scoped(Scope::Tenant)
-        .container("memory")
-        .summary("Shows what memory is used for.")
-        .since("4.0.0");
+    let mut group = commands.group("server", Categories::empty()).since("4.0.0");
+    group.scoped(Scope::Tenant).container("memory").summary("Shows what memory is used for.");
     group
         .scoped(Scope::Server)
         .immediate("memory|doctor", Exactly(2), doctor)
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
         .summary("Explains in words whether memory use looks healthy.")
-        .complexity("O(1)")
-        .since("4.0.0");
-    group.scoped(Scope::Tenant).help("memory|help").since("4.0.0");
+        .complexity("O(1)");
+    group.scoped(Scope::Tenant).help("memory|help");
     group
         .scoped(Scope::Server)
         .immediate("memory|malloc-stats", Exactly(2), malloc_stats)
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
         .summary("Shows the allocator's own statistics.")
-        .complexity("Depends on how much memory is allocated, could be slow")
-        .since("4.0.0");
+        .complexity("Depends on how much memory is allocated, could be slow");
     group
         .scoped(Scope::Server)
         .immediate("memory|purge", Exactly(2), purge)
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .summary("Has the allocator give unused memory back to the system.")
-        .complexity("Depends on how much memory is allocated, could be slow")
-        .since("4.0.0");
+        .complexity("Depends on how much memory is allocated, could be slow");
     group
         .scoped(Scope::Server)
         .command("memory|stats", Exactly(2), stats)
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
         .summary("Lists what takes memory, and how much.")
-        .complexity("O(1)")
-        .since("4.0.0");
+        .complexity("O(1)");
     group
         .scoped(Scope::Tenant)
         .command("memory|usage", AtLeast(3), usage)
@@ -56,8 +48,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(2, Access::RO))
         .summary("Estimates how many bytes a key and its value take.")
         .arguments("key:key [count:integer=SAMPLES]")
-        .complexity("O(N) where N is the number of samples.")
-        .since("4.0.0");
+        .complexity("O(N) where N is the number of samples.");
 }
 
 /// The estimated size of an entry without its key and value. Engines differ.

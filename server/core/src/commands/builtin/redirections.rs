@@ -9,25 +9,22 @@ use crate::commands::declaring::Commands;
 use crate::commands::seams::UNROUTED;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("cluster", Categories::CONNECTION);
+    let mut group = commands.group("cluster", Categories::CONNECTION).since("3.0.0");
     group
         .immediate("asking", Exactly(1), asking)
         .flags(Flags::FAST)
         .summary("Announces that the next command follows an -ASK redirection.")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
     group
         .immediate("readonly", Exactly(1), |cx| set_read_only(cx, true))
         .flags(Flags::LOADING | Flags::STALE | Flags::FAST)
         .summary("Allows reads on this connection to a replica of a cluster.")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
     group
         .immediate("readwrite", Exactly(1), |cx| set_read_only(cx, false))
         .flags(Flags::LOADING | Flags::STALE | Flags::FAST)
         .summary("Takes back what READONLY allowed.")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
 }
 
 /// A new owner holds requests until the switch, so it needs no announcement.

@@ -15,14 +15,13 @@ use crate::configuration::settings::shutdown_flags::ShutdownFlags;
 use crate::persistence::saves::Purpose;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("server", Categories::empty());
+    let mut group = commands.group("server", Categories::empty()).since("1.0.0");
     group
         .scoped(Scope::Server)
         .immediate("bgrewriteaof", Exactly(1), bg_rewrite_aof)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_ASYNC_LOADING)
         .summary("Compacts the log in the background.")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .scoped(Scope::Server)
         .immediate("bgsave", AtLeast(1), bg_save)
@@ -30,7 +29,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Saves the data in the background.")
         .arguments("[operation(schedule=SCHEDULE@3.2.2|cancel=CANCEL)]")
         .complexity("O(1)")
-        .since("1.0.0")
         .changed("3.2.2", "`SCHEDULE` puts the save off while another job runs.");
     group
         .scoped(Scope::Tenant)
@@ -39,15 +37,13 @@ pub(super) fn declare(commands: &mut Commands) {
         .categories(Categories::ADMIN | Categories::DANGEROUS)
         .tips(&["nondeterministic_output"])
         .summary("Tells when data was last saved, in Unix seconds.")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .scoped(Scope::Server)
         .command("save", Exactly(1), save)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_ASYNC_LOADING | Flags::NO_MULTI)
         .summary("Saves the data and answers when that is done.")
-        .complexity("O(N) where N is the total number of keys in all databases")
-        .since("1.0.0");
+        .complexity("O(N) where N is the total number of keys in all databases");
     group
         .scoped(Scope::Server)
         .command("shutdown", AtLeast(1), shutdown)
@@ -65,7 +61,6 @@ pub(super) fn declare(commands: &mut Commands) {
                  [abort=ABORT@7.0.0] [safe=SAFE] [failover=FAILOVER]",
         )
         .complexity("O(1), or that of SAVE.")
-        .since("1.0.0")
         .changed("7.0.0", "`NOW`, `FORCE` and `ABORT` say how to stop, or not to.");
 }
 

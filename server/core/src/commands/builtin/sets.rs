@@ -11,7 +11,7 @@ use crate::commands::declaring::Commands;
 use crate::commands::entry::Treatment;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("set", Categories::SET);
+    let mut group = commands.group("set", Categories::SET).since("1.0.0");
     group
         .treated(Treatment::COMBINES)
         .command("sadd", AtLeast(3), add)
@@ -19,16 +19,14 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RW | Access::INSERT))
         .summary("Adds members.")
         .arguments("key:key member:string...")
-        .complexity("O(N) for N members")
-        .since("1.0.0");
+        .complexity("O(N) for N members");
     group
         .command("scard", Exactly(2), len)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::RO))
         .summary("Counts the members of a set.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .command("sdiff", AtLeast(2), async |cx| combine(cx, Difference).await)
         .flags(Flags::READONLY)
@@ -36,8 +34,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output_order"])
         .summary("Lists the members that only the first set has.")
         .arguments("key:key...")
-        .complexity("O(K*N) for K sets, of which the first has N members")
-        .since("1.0.0");
+        .complexity("O(K*N) for K sets, of which the first has N members");
     group
         .command("sdiffstore", AtLeast(3), async |cx| store(cx, Difference).await)
         .flags(Flags::WRITE | Flags::DENYOOM)
@@ -45,8 +42,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::rest(2, Access::READ))
         .summary("Stores the result of SDIFF.")
         .arguments("destination:key key:key#1...")
-        .complexity("O(K*N) for K sets, of which the first has N members")
-        .since("1.0.0");
+        .complexity("O(K*N) for K sets, of which the first has N members");
     group
         .command("sinter", AtLeast(2), async |cx| combine(cx, Intersection).await)
         .flags(Flags::READONLY)
@@ -54,8 +50,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output_order"])
         .summary("Lists the members that all sets have.")
         .arguments("key:key...")
-        .complexity("O(K*N) for K sets, of which the smallest has N members")
-        .since("1.0.0");
+        .complexity("O(K*N) for K sets, of which the smallest has N members");
     group
         .command("sintercard", AtLeast(3), intersection_len)
         .flags(Flags::READONLY)
@@ -71,16 +66,14 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::rest(2, Access::READ))
         .summary("Stores the result of SINTER.")
         .arguments("destination:key key:key#1...")
-        .complexity("O(K*N) for K sets, of which the smallest has N members")
-        .since("1.0.0");
+        .complexity("O(K*N) for K sets, of which the smallest has N members");
     group
         .command("sismember", Exactly(3), contains)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::RO))
         .summary("Tells whether a set has a member.")
         .arguments("key:key member:string")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .command("smembers", Exactly(2), members)
         .flags(Flags::READONLY)
@@ -88,8 +81,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output_order"])
         .summary("Lists all members.")
         .arguments("key:key")
-        .complexity("O(N) for N members")
-        .since("1.0.0");
+        .complexity("O(N) for N members");
     group
         .command("smismember", AtLeast(3), contains_many)
         .flags(Flags::READONLY | Flags::FAST)
@@ -105,8 +97,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(2, Access::RW | Access::INSERT))
         .summary("Takes a member out of a set and adds it to another.")
         .arguments("source:key destination:key#1 member:string")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .treated(Treatment::COMBINES)
         .command("spop", AtLeast(2), pop)
@@ -115,8 +106,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output"])
         .summary("Takes members at random.")
         .arguments("key:key [count:integer@3.2.0]")
-        .complexity("O(N) for N members")
-        .since("1.0.0");
+        .complexity("O(N) for N members");
     group
         .command("srandmember", AtLeast(2), sample)
         .flags(Flags::READONLY)
@@ -124,8 +114,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output"])
         .summary("Picks members at random.")
         .arguments("key:key [count:integer@2.6.0]")
-        .complexity("O(N) for N members")
-        .since("1.0.0");
+        .complexity("O(N) for N members");
     group
         .treated(Treatment::COMBINES)
         .command("srem", AtLeast(3), remove)
@@ -133,8 +122,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RW | Access::DELETE))
         .summary("Removes members.")
         .arguments("key:key member:string...")
-        .complexity("O(N) for N members")
-        .since("1.0.0");
+        .complexity("O(N) for N members");
     group
         .command("sscan", AtLeast(3), scan)
         .flags(Flags::READONLY)
@@ -151,8 +139,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output_order"])
         .summary("Lists the members that any of the sets has.")
         .arguments("key:key...")
-        .complexity("O(N) for N members")
-        .since("1.0.0");
+        .complexity("O(N) for N members");
     group
         .command("sunionstore", AtLeast(3), async |cx| store(cx, Union).await)
         .flags(Flags::WRITE | Flags::DENYOOM)
@@ -160,8 +147,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::rest(2, Access::READ))
         .summary("Stores the result of SUNION.")
         .arguments("destination:key key:key#1...")
-        .complexity("O(N) for N members")
-        .since("1.0.0");
+        .complexity("O(N) for N members");
 }
 
 async fn add(cx: &mut Context<'_>) -> Outcome {

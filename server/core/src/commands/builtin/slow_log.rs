@@ -11,8 +11,8 @@ use crate::commands::declaring::Commands;
 use crate::statistics::SlowLog;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("server", Categories::empty());
-    group.container("slowlog").summary("Shows the commands that took longest.").since("2.2.12");
+    let mut group = commands.group("server", Categories::empty()).since("2.2.12");
+    group.container("slowlog").summary("Shows the commands that took longest.");
     group
         .immediate("slowlog|get", AtLeast(2), get)
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
@@ -20,7 +20,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Lists the latest slow commands.")
         .arguments("[count:integer]")
         .complexity("O(N) where N is the number of entries returned")
-        .since("2.2.12")
         .changed("4.0.0", "Entries show the address and the name of the client.");
     group.help("slowlog|help").since("6.2.0");
     group
@@ -28,8 +27,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .tips(&["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"])
         .summary("Counts the slow commands on record.")
-        .complexity("O(1)")
-        .since("2.2.12");
+        .complexity("O(1)");
     group
         .immediate("slowlog|reset", Exactly(2), |cx| {
             reset(&cx.services.statistics.slow_log, cx.reply)
@@ -37,18 +35,16 @@ pub(super) fn declare(commands: &mut Commands) {
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .summary("Forgets the slow commands on record.")
-        .complexity("O(N) where N is the number of entries in the slowlog")
-        .since("2.2.12");
+        .complexity("O(N) where N is the number of entries in the slowlog");
     declare_command_log(commands);
 }
 
 fn declare_command_log(commands: &mut Commands) {
     const TYPE: &str = "type(slow=SLOW|large-request=LARGE-REQUEST|large-reply=LARGE-REPLY)";
-    let mut group = commands.group("server", Categories::empty());
+    let mut group = commands.group("server", Categories::empty()).since("8.1.0");
     group
         .container("commandlog")
-        .summary("Shows the commands that were slow, or had a large request or reply.")
-        .since("8.1.0");
+        .summary("Shows the commands that were slow, or had a large request or reply.");
     group
         .immediate("commandlog|get", Exactly(4), |cx| {
             let count = count_of(cx.args.at(2))?;
@@ -60,25 +56,22 @@ fn declare_command_log(commands: &mut Commands) {
         .arguments(
             "count:integer type(slow=SLOW|large-request=LARGE-REQUEST|large-reply=LARGE-REPLY)",
         )
-        .complexity("O(N) where N is the number of entries returned")
-        .since("8.1.0");
-    group.help("commandlog|help").since("8.1.0");
+        .complexity("O(N) where N is the number of entries returned");
+    group.help("commandlog|help");
     group
         .immediate("commandlog|len", Exactly(3), |cx| len(named_log(cx, 2)?, cx.reply))
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .tips(&["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"])
         .summary("Counts the commands of a log.")
         .arguments(TYPE)
-        .complexity("O(1)")
-        .since("8.1.0");
+        .complexity("O(1)");
     group
         .immediate("commandlog|reset", Exactly(3), |cx| reset(named_log(cx, 2)?, cx.reply))
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .summary("Forgets the commands of a log.")
         .arguments(TYPE)
-        .complexity("O(N) where N is the number of entries in the log")
-        .since("8.1.0");
+        .complexity("O(N) where N is the number of entries in the log");
 }
 
 fn named_log<'c>(cx: &Context<'c>, index: usize) -> Result<&'c SlowLog, Refusal> {

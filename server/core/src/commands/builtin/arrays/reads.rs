@@ -16,79 +16,70 @@ use crate::commands::declaring::Commands;
 const SPARSE_LEN_MAX: usize = 10;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("array", Categories::ARRAY);
+    let mut group = commands.group("array", Categories::ARRAY).since("8.8.0");
     group
         .command("arcount", Exactly(2), count)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::READ))
         .summary("Counts the elements of an array.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("8.8.0");
+        .complexity("O(1)");
     group
         .command("arget", Exactly(3), get)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::READ))
         .summary("Returns the element at an index.")
         .arguments("key:key index:integer")
-        .complexity("O(log N)")
-        .since("8.8.0");
+        .complexity("O(log N)");
     group
         .command("argetrange", Exactly(4), range)
         .flags(Flags::READONLY)
         .keys(Keys::at(1, Access::READ))
         .summary("Returns the element or null for each index of a range.")
         .arguments("key:key start:integer end:integer")
-        .complexity("O(log N + M) for M indexes")
-        .since("8.8.0");
+        .complexity("O(log N + M) for M indexes");
     group
         .command("arinfo", AtLeast(2), info)
         .flags(Flags::READONLY)
         .keys(Keys::at(1, Access::READ))
         .summary("Describes an array.")
         .arguments("key:key [full=FULL]")
-        .complexity("O(log N), with FULL for each slice")
-        .since("8.8.0");
+        .complexity("O(log N), with FULL for each slice");
     group
         .command("arlastitems", AtLeast(3), newest)
         .flags(Flags::READONLY)
         .keys(Keys::at(1, Access::READ))
         .summary("Returns the elements before the cursor of an array.")
         .arguments("key:key count:integer [rev=REV]")
-        .complexity("O(log N + M) for M returned elements")
-        .since("8.8.0");
+        .complexity("O(log N + M) for M returned elements");
     group
         .command("arlen", Exactly(2), len)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::READ))
         .summary("Returns the highest index of an element, plus one.")
         .arguments("key:key")
-        .complexity("O(log N)")
-        .since("8.8.0");
+        .complexity("O(log N)");
     group
         .command("armget", AtLeast(3), get_many)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::READ))
         .summary("Returns the elements at some indexes.")
         .arguments("key:key index:integer...")
-        .complexity("O(log N) for each index")
-        .since("8.8.0");
+        .complexity("O(log N) for each index");
     group
         .command("arnext", Exactly(2), next)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::READ))
         .summary("Returns the index at which ARINSERT goes on.")
         .arguments("key:key")
-        .complexity("O(log N)")
-        .since("8.8.0");
+        .complexity("O(log N)");
     group
         .command("arscan", AtLeast(4), scan)
         .flags(Flags::READONLY)
         .keys(Keys::at(1, Access::READ))
         .summary("Returns the elements in a range, with their indexes.")
         .arguments("key:key start:integer end:integer [limit:integer=LIMIT]")
-        .complexity("O(log N + M) for M returned elements")
-        .since("8.8.0");
+        .complexity("O(log N + M) for M returned elements");
 }
 
 async fn get(cx: &mut Context<'_>) -> Outcome {

@@ -15,7 +15,7 @@ use crate::commands::declaring::Commands;
 use crate::commands::entry::Treatment;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("array", Categories::ARRAY);
+    let mut group = commands.group("array", Categories::ARRAY).since("8.8.0");
     group
         .treated(Treatment::COMBINES)
         .command("ardel", AtLeast(3), remove)
@@ -23,16 +23,14 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RW | Access::DELETE))
         .summary("Removes the elements at some indexes.")
         .arguments("key:key index:integer...")
-        .complexity("O(log N) for each index")
-        .since("8.8.0");
+        .complexity("O(log N) for each index");
     group
         .command("ardelrange", AtLeast(4), remove_ranges)
         .flags(Flags::WRITE)
         .keys(Keys::at(1, Access::RW | Access::DELETE))
         .summary("Removes the elements in ranges of indexes.")
         .arguments("key:key range{start:integer end:integer}...")
-        .complexity("O(log N) for each range")
-        .since("8.8.0");
+        .complexity("O(log N) for each range");
     group
         .treated(Treatment::COMBINES)
         .command("arinsert", AtLeast(3), insert)
@@ -40,8 +38,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Stores values at the cursor of an array, and advances it.")
         .arguments("key:key value:string...")
-        .complexity("O(log N) for each value")
-        .since("8.8.0");
+        .complexity("O(log N) for each value");
     group
         .treated(Treatment::COMBINES)
         .command("armset", AtLeast(4), set_many)
@@ -49,8 +46,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Stores values, each at its own index.")
         .arguments("key:key data{index:integer value:string}...")
-        .complexity("O(log N) for each value")
-        .since("8.8.0");
+        .complexity("O(log N) for each value");
     group
         .treated(Treatment::COMBINES)
         .command("arring", AtLeast(4), insert_in_ring)
@@ -60,16 +56,14 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("key:key size:integer value:string...")
         .complexity(
             "O(log N) for each value. Another size takes O(M) for the M elements that stay.",
-        )
-        .since("8.8.0");
+        );
     group
         .command("arseek", Exactly(3), seek)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Sets the index at which ARINSERT and ARRING go on.")
         .arguments("key:key index:integer")
-        .complexity("O(1)")
-        .since("8.8.0");
+        .complexity("O(1)");
     group
         .treated(Treatment::COMBINES)
         .command("arset", AtLeast(4), set)
@@ -77,8 +71,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Stores values from an index on.")
         .arguments("key:key index:integer value:string...")
-        .complexity("O(log N) for each value")
-        .since("8.8.0");
+        .complexity("O(log N) for each value");
 }
 
 async fn set(cx: &mut Context<'_>) -> Outcome {

@@ -28,9 +28,9 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Looks after connections: this one and those of other clients.")
         .since("2.4.0");
 
-    let mut group = commands.group("connection", Categories::CONNECTION);
+    let mut group =
+        commands.group("connection", Categories::CONNECTION).all_treated(Treatment::KEEPS_CACHING);
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|capa", AtLeast(3), capabilities)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE | Flags::ALLOW_BUSY)
@@ -41,20 +41,14 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("8.0.0");
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|getname", Exactly(2), get_name)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Reads the name this connection was given.")
         .complexity("O(1)")
         .since("2.6.9");
+    group.scoped(Scope::Tenant).help("client|help").since("5.0.0");
     group
-        .treated(Treatment::KEEPS_CACHING)
-        .scoped(Scope::Tenant)
-        .help("client|help")
-        .since("5.0.0");
-    group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|id", Exactly(2), id)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
@@ -62,7 +56,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("5.0.0");
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Server)
         .immediate("client|no-evict", Exactly(3), no_evict)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
@@ -71,7 +64,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("7.0.0");
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|no-touch", Exactly(3), no_touch)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
@@ -80,7 +72,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("7.2.0");
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|reply", Exactly(3), reply)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
@@ -89,7 +80,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("3.2.0");
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|setinfo", Exactly(4), set_info)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
@@ -99,7 +89,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("7.2.0");
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|setname", Exactly(3), set_name)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)

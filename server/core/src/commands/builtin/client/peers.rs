@@ -20,9 +20,9 @@ use crate::commands::services::Services;
 use crate::commands::tenancy::Scope;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("connection", Categories::CONNECTION);
+    let mut group =
+        commands.group("connection", Categories::CONNECTION).all_treated(Treatment::KEEPS_CACHING);
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|info", Exactly(2), info)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
@@ -31,7 +31,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("6.2.0");
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|kill", AtLeast(3), kill)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
@@ -61,7 +60,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .changed("6.2.0", "`LADDR` filters by the server's address.")
         .changed("7.4.0", "`MAXAGE` filters by the age of the connection.");
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|list", AtLeast(2), list)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
@@ -93,7 +91,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .changed("7.0.0", "Shows `resp`, `rbs`, `rbp` and `multi-mem`.")
         .changed("7.0.3", "Shows `ssub`.");
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Server)
         .immediate("client|pause", AtLeast(3), pause)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
@@ -103,7 +100,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("3.0.0")
         .changed("6.2.0", "`WRITE` holds back writes alone.");
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|unblock", AtLeast(3), unblock)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
@@ -112,7 +108,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(log N) where N is the number of client connections")
         .since("5.0.0");
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Server)
         .immediate("client|unpause", Exactly(2), unpause)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)

@@ -17,9 +17,9 @@ use crate::commands::session::{Modes, Session};
 use crate::commands::tenancy::Scope;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("connection", Categories::CONNECTION);
+    let mut group =
+        commands.group("connection", Categories::CONNECTION).all_treated(Treatment::KEEPS_CACHING);
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|caching", Exactly(3), caching)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
@@ -28,7 +28,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("6.0.0");
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|getredir", Exactly(2), get_redirection)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
@@ -36,7 +35,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("6.0.0");
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|tracking", AtLeast(3), tracking)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
@@ -48,7 +46,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1). Some options may introduce additional complexity.")
         .since("6.0.0");
     group
-        .treated(Treatment::KEEPS_CACHING)
         .scoped(Scope::Tenant)
         .immediate("client|trackinginfo", Exactly(2), info)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)

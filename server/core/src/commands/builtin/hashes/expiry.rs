@@ -17,7 +17,7 @@ const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("hash", Categories::HASH);
+    let mut group = commands.group("hash", Categories::HASH).since("7.4.0");
     group
         .treated(Treatment::COMBINES)
         .command("hexpire", AtLeast(6), async |cx| expire(cx, Unit::Seconds).await)
@@ -28,8 +28,7 @@ pub(super) fn declare(commands: &mut Commands) {
             "key:key seconds:integer [condition(nx=NX|xx=XX|gt=GT|lt=LT)] \
                  fields=FIELDS{numfields:integer field:string...}",
         )
-        .complexity("O(N log M) for N fields, if M fields have an expiry")
-        .since("7.4.0");
+        .complexity("O(N log M) for N fields, if M fields have an expiry");
     group
         .treated(Treatment::COMBINES)
         .command("hexpireat", AtLeast(6), async |cx| expire(cx, Unit::UnixSeconds).await)
@@ -40,16 +39,14 @@ pub(super) fn declare(commands: &mut Commands) {
             "key:key unix-time-seconds:unix-time [condition(nx=NX|xx=XX|gt=GT|lt=LT)] \
                  fields=FIELDS{numfields:integer field:string...}",
         )
-        .complexity("O(N log M) for N fields, if M fields have an expiry")
-        .since("7.4.0");
+        .complexity("O(N log M) for N fields, if M fields have an expiry");
     group
         .command("hexpiretime", AtLeast(5), async |cx| expire_times(cx, Unit::UnixSeconds).await)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::READ))
         .summary("Tells at which Unix time in seconds fields expire.")
         .arguments("key:key fields=FIELDS{numfields:integer field:string...}")
-        .complexity("O(N log M) for N fields, if M fields have an expiry")
-        .since("7.4.0");
+        .complexity("O(N log M) for N fields, if M fields have an expiry");
     group
         .treated(Treatment::COMBINES)
         .command("hgetdel", AtLeast(5), get_del)
@@ -82,8 +79,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Removes the expiry of fields.")
         .arguments("key:key fields=FIELDS{numfields:integer field:string...}")
-        .complexity("O(N log M) for N fields, if M fields have an expiry")
-        .since("7.4.0");
+        .complexity("O(N log M) for N fields, if M fields have an expiry");
     group
         .treated(Treatment::COMBINES)
         .command("hpexpire", AtLeast(6), async |cx| expire(cx, Unit::Millis).await)
@@ -94,8 +90,7 @@ pub(super) fn declare(commands: &mut Commands) {
             "key:key milliseconds:integer [condition(nx=NX|xx=XX|gt=GT|lt=LT)] \
                  fields=FIELDS{numfields:integer field:string...}",
         )
-        .complexity("O(N log M) for N fields, if M fields have an expiry")
-        .since("7.4.0");
+        .complexity("O(N log M) for N fields, if M fields have an expiry");
     group
         .treated(Treatment::COMBINES)
         .command("hpexpireat", AtLeast(6), async |cx| expire(cx, Unit::UnixMillis).await)
@@ -106,16 +101,14 @@ pub(super) fn declare(commands: &mut Commands) {
             "key:key unix-time-milliseconds:unix-time [condition(nx=NX|xx=XX|gt=GT|lt=LT)] \
                  fields=FIELDS{numfields:integer field:string...}",
         )
-        .complexity("O(N log M) for N fields, if M fields have an expiry")
-        .since("7.4.0");
+        .complexity("O(N log M) for N fields, if M fields have an expiry");
     group
         .command("hpexpiretime", AtLeast(5), async |cx| expire_times(cx, Unit::UnixMillis).await)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::READ))
         .summary("Tells at which Unix time in milliseconds fields expire.")
         .arguments("key:key fields=FIELDS{numfields:integer field:string...}")
-        .complexity("O(N log M) for N fields, if M fields have an expiry")
-        .since("7.4.0");
+        .complexity("O(N log M) for N fields, if M fields have an expiry");
     group
         .command("hpttl", AtLeast(5), async |cx| expire_times(cx, Unit::Millis).await)
         .flags(Flags::READONLY | Flags::FAST)
@@ -123,8 +116,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output"])
         .summary("Tells in how many milliseconds fields expire.")
         .arguments("key:key fields=FIELDS{numfields:integer field:string...}")
-        .complexity("O(N log M) for N fields, if M fields have an expiry")
-        .since("7.4.0");
+        .complexity("O(N log M) for N fields, if M fields have an expiry");
     group
         .treated(Treatment::COMBINES)
         .command("hsetex", AtLeast(6), set_ex)
@@ -147,8 +139,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output"])
         .summary("Tells in how many seconds fields expire.")
         .arguments("key:key fields=FIELDS{numfields:integer field:string...}")
-        .complexity("O(N log M) for N fields, if M fields have an expiry")
-        .since("7.4.0");
+        .complexity("O(N log M) for N fields, if M fields have an expiry");
 }
 
 async fn expire(cx: &mut Context<'_>, unit: Unit) -> Outcome {

@@ -15,7 +15,7 @@ use crate::commands::entry::Treatment;
 
 pub(super) fn declare(commands: &mut Commands) {
     expiry::declare(commands);
-    let mut group = commands.group("hash", Categories::HASH);
+    let mut group = commands.group("hash", Categories::HASH).since("2.0.0");
     group
         .treated(Treatment::COMBINES)
         .command("hdel", AtLeast(3), remove)
@@ -23,24 +23,21 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RW | Access::DELETE))
         .summary("Removes fields.")
         .arguments("key:key field:string...")
-        .complexity("O(N) for N fields")
-        .since("2.0.0");
+        .complexity("O(N) for N fields");
     group
         .command("hexists", Exactly(3), exists)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::RO))
         .summary("Tells whether a hash has a field.")
         .arguments("key:key field:string")
-        .complexity("O(1)")
-        .since("2.0.0");
+        .complexity("O(1)");
     group
         .command("hget", Exactly(3), get)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::READ))
         .summary("Reads one field.")
         .arguments("key:key field:string")
-        .complexity("O(1)")
-        .since("2.0.0");
+        .complexity("O(1)");
     group
         .command("hgetall", Exactly(2), async |cx| list(cx, Listed::Both).await)
         .flags(Flags::READONLY)
@@ -48,8 +45,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output_order"])
         .summary("Lists all fields with their values.")
         .arguments("key:key")
-        .complexity("O(N) for N fields")
-        .since("2.0.0");
+        .complexity("O(N) for N fields");
     group
         .treated(Treatment::COMBINES)
         .command("hincrby", Exactly(4), incr_by)
@@ -57,8 +53,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RW | Access::ACCESS | Access::UPDATE))
         .summary("Adds an integer to a field.")
         .arguments("key:key field:string increment:integer")
-        .complexity("O(1)")
-        .since("2.0.0");
+        .complexity("O(1)");
     group
         .treated(Treatment::COMBINES)
         .command("hincrbyfloat", Exactly(4), incr_by_float)
@@ -75,24 +70,21 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output_order"])
         .summary("Lists the names of all fields.")
         .arguments("key:key")
-        .complexity("O(N) for N fields")
-        .since("2.0.0");
+        .complexity("O(N) for N fields");
     group
         .command("hlen", Exactly(2), len)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::RO))
         .summary("Counts the fields of a hash.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("2.0.0");
+        .complexity("O(1)");
     group
         .command("hmget", AtLeast(3), get_many)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::READ))
         .summary("Reads several fields.")
         .arguments("key:key field:string...")
-        .complexity("O(N) for N fields")
-        .since("2.0.0");
+        .complexity("O(N) for N fields");
     group
         .treated(Treatment::COMBINES)
         .command("hmset", AtLeast(4), set_and_confirm)
@@ -101,7 +93,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("The former name of HSET; it answers OK.")
         .arguments("key:key data{field:string value:string}...")
         .complexity("O(N) for N fields")
-        .since("2.0.0")
         .replaced("4.0.0", "`HSET`");
     group
         .command("hrandfield", AtLeast(2), sample)
@@ -131,8 +122,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Writes fields.")
         .arguments("key:key data{field:string value:string}...")
-        .complexity("O(N) for N fields")
-        .since("2.0.0");
+        .complexity("O(N) for N fields");
     group
         .treated(Treatment::COMBINES)
         .command("hsetnx", Exactly(4), set_if_absent)
@@ -140,8 +130,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RW | Access::INSERT))
         .summary("Writes a field that is absent.")
         .arguments("key:key field:string value:string")
-        .complexity("O(1)")
-        .since("2.0.0");
+        .complexity("O(1)");
     group
         .command("hstrlen", Exactly(3), value_len)
         .flags(Flags::READONLY | Flags::FAST)
@@ -157,8 +146,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output_order"])
         .summary("Lists the values of all fields.")
         .arguments("key:key")
-        .complexity("O(N) for N fields")
-        .since("2.0.0");
+        .complexity("O(N) for N fields");
 }
 
 /// What a command lists of a hash.

@@ -18,7 +18,7 @@ use crate::commands::entry::Treatment;
 use crate::commands::session::Modes;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("stream", Categories::STREAM);
+    let mut group = commands.group("stream", Categories::STREAM).since("5.0.0");
     group
         .treated(Treatment::COMBINES)
         .command("xadd", AtLeast(5), add)
@@ -35,8 +35,7 @@ pub(super) fn declare(commands: &mut Commands) {
                  [count:integer=LIMIT@6.2.0]}] id-selector(auto-id=*|id:string) \
                  data{field:string value:string}...",
         )
-        .complexity("O(log N + M) for M removed entries")
-        .since("5.0.0");
+        .complexity("O(log N + M) for M removed entries");
     group
         .treated(Treatment::COMBINES)
         .command("xdel", AtLeast(3), remove)
@@ -44,32 +43,28 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RW | Access::DELETE))
         .summary("Removes entries from a stream by their ids.")
         .arguments("key:key id:string...")
-        .complexity("O(log N) for each id")
-        .since("5.0.0");
+        .complexity("O(log N) for each id");
     group
         .command("xlen", Exactly(2), len)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::RO))
         .summary("Counts the entries of a stream.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("5.0.0");
+        .complexity("O(1)");
     group
         .command("xrange", AtLeast(4), async |cx| range(cx, End::Front).await)
         .flags(Flags::READONLY)
         .keys(Keys::at(1, Access::READ))
         .summary("Returns the entries between two ids, oldest first.")
         .arguments("key:key start:string end:string [count:integer=COUNT]")
-        .complexity("O(log N + M) for M returned entries")
-        .since("5.0.0");
+        .complexity("O(log N + M) for M returned entries");
     group
         .command("xrevrange", AtLeast(4), async |cx| range(cx, End::Back).await)
         .flags(Flags::READONLY)
         .keys(Keys::at(1, Access::READ))
         .summary("Returns the entries between two ids, newest first.")
         .arguments("key:key end:string start:string [count:integer=COUNT]")
-        .complexity("O(log N + M) for M returned entries")
-        .since("5.0.0");
+        .complexity("O(log N + M) for M returned entries");
     group
         .command("xsetid", AtLeast(3), set_id)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
@@ -79,8 +74,7 @@ pub(super) fn declare(commands: &mut Commands) {
             "key:key last-id:string [entries-added:integer=ENTRIESADDED@7.0.0] \
                  [max-deleted-id:string=MAXDELETEDID@7.0.0]",
         )
-        .complexity("O(log N)")
-        .since("5.0.0");
+        .complexity("O(log N)");
     group
         .treated(Treatment::COMBINES)
         .command("xtrim", AtLeast(4), trim)
@@ -93,8 +87,7 @@ pub(super) fn declare(commands: &mut Commands) {
                  approximately=~)] threshold:string [count:integer=LIMIT@6.2.0]} \
                  [condition(keepref=KEEPREF|delref=DELREF|acked=ACKED)@8.2.0]",
         )
-        .complexity("O(log N + M) for M removed entries")
-        .since("5.0.0");
+        .complexity("O(log N + M) for M removed entries");
 }
 
 async fn add(cx: &mut Context<'_>) -> Outcome {

@@ -18,7 +18,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("Depends on the subcommand.")
         .since("5.0.0");
 
-    let mut group = commands.group("stream", Categories::STREAM);
+    let mut group = commands.group("stream", Categories::STREAM).since("5.0.0");
     group
         .command("xgroup|create", AtLeast(5), create)
         .flags(Flags::WRITE | Flags::DENYOOM)
@@ -28,8 +28,7 @@ pub(super) fn declare(commands: &mut Commands) {
             "key:key group:string id-selector(id:string|new-id=$) [mkstream=MKSTREAM] \
                  [entries-read:integer=ENTRIESREAD]",
         )
-        .complexity("O(log N)")
-        .since("5.0.0");
+        .complexity("O(log N)");
     group
         .command("xgroup|createconsumer", Exactly(5), create_consumer)
         .flags(Flags::WRITE | Flags::DENYOOM)
@@ -44,17 +43,15 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(2, Access::RW | Access::DELETE))
         .summary("Removes a consumer with its pending entries.")
         .arguments("key:key group:string consumer:string")
-        .complexity("O(log N) for each of its pending entries")
-        .since("5.0.0");
+        .complexity("O(log N) for each of its pending entries");
     group
         .command("xgroup|destroy", Exactly(4), destroy)
         .flags(Flags::WRITE)
         .keys(Keys::at(2, Access::RW | Access::DELETE))
         .summary("Removes a group with its consumers.")
         .arguments("key:key group:string")
-        .complexity("O(N) for N consumers and pending entries")
-        .since("5.0.0");
-    group.help("xgroup|help").summary("Lists the subcommands.").since("5.0.0");
+        .complexity("O(N) for N consumers and pending entries");
+    group.help("xgroup|help").summary("Lists the subcommands.");
     group
         .command("xgroup|setid", AtLeast(5), set_id)
         .flags(Flags::WRITE)
@@ -64,8 +61,7 @@ pub(super) fn declare(commands: &mut Commands) {
             "key:key group:string id-selector(id:string|new-id=$) \
                  [entriesread:integer=ENTRIESREAD\"entries-read\"]",
         )
-        .complexity("O(log N)")
-        .since("5.0.0");
+        .complexity("O(log N)");
 }
 
 async fn create(cx: &mut Context<'_>) -> Outcome {

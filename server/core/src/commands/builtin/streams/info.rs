@@ -25,7 +25,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("Depends on the subcommand.")
         .since("5.0.0");
 
-    let mut group = commands.group("stream", Categories::STREAM);
+    let mut group = commands.group("stream", Categories::STREAM).since("5.0.0");
     group
         .command("xinfo|consumers", Exactly(4), consumers)
         .flags(Flags::READONLY)
@@ -33,25 +33,22 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output"])
         .summary("Describes the consumers of a group.")
         .arguments("key:key group:string")
-        .complexity("O(log N) for each consumer")
-        .since("5.0.0");
+        .complexity("O(log N) for each consumer");
     group
         .command("xinfo|groups", Exactly(3), groups)
         .flags(Flags::READONLY)
         .keys(Keys::at(2, Access::READ))
         .summary("Describes the groups of a stream.")
         .arguments("key:key")
-        .complexity("O(log N) for each group")
-        .since("5.0.0");
-    group.help("xinfo|help").summary("Lists the subcommands.").since("5.0.0");
+        .complexity("O(log N) for each group");
+    group.help("xinfo|help").summary("Lists the subcommands.");
     group
         .command("xinfo|stream", AtLeast(3), stream)
         .flags(Flags::READONLY)
         .keys(Keys::at(2, Access::READ))
         .summary("Describes a stream.")
         .arguments("key:key [full-block{full=FULL [count:integer=COUNT]}]")
-        .complexity("O(log N) for each returned item")
-        .since("5.0.0");
+        .complexity("O(log N) for each returned item");
 }
 
 async fn stream(cx: &mut Context<'_>) -> Outcome {
