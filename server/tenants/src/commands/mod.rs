@@ -70,14 +70,14 @@ pub(crate) fn declare(commands: &mut Commands, peers: &Peers) {
         .complexity("O(1)");
     group
         .treated(Treatment::ON_EMPTY_SHARDS)
-        .command("tenant|drop", Exactly(3), drop_tenant)
+        .command("tenant|drop", Exactly(3), async |cx| remove(cx, false).await)
         .flags(WRITES | Flags::ALL_SHARDS)
         .summary("Removes a tenant with all its data, and disconnects its clients.")
         .arguments("name:string")
         .complexity("O(1)");
     group
         .treated(Treatment::ON_EMPTY_SHARDS)
-        .command("tenant|erase", Exactly(3), erase)
+        .command("tenant|erase", Exactly(3), async |cx| remove(cx, true).await)
         .flags(WRITES | Flags::ALL_SHARDS)
         .summary("Drops a tenant, and begins to remove its data from the files of the store.")
         .arguments("name:string")
@@ -199,14 +199,6 @@ fn answer_of(cx: &mut Context<'_>, changed: Result<CommitTicket>) -> Result<Vec<
             Ok(DONE.to_vec())
         }
     }
-}
-
-async fn drop_tenant(cx: &mut Context<'_>) -> Outcome {
-    remove(cx, false).await
-}
-
-async fn erase(cx: &mut Context<'_>) -> Outcome {
-    remove(cx, true).await
 }
 
 async fn remove(cx: &mut Context<'_>, erases: bool) -> Outcome {

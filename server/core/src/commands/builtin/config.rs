@@ -41,7 +41,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("2.0.0");
     group
         .scoped(Scope::Server)
-        .command("config|rewrite", Exactly(2), rewrite)
+        .command("config|rewrite", Exactly(2), async |cx| rewrite_with(cx, Added::NotDefault).await)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .summary("Writes the parameters in force to the configuration file.")
@@ -202,10 +202,6 @@ fn reset_stat(cx: &mut Context<'_>) -> Outcome {
     }
     cx.reply.ok();
     Ok(())
-}
-
-async fn rewrite(cx: &mut Context<'_>) -> Outcome {
-    rewrite_with(cx, Added::NotDefault).await
 }
 
 /// Rewrites the configuration file. `added` says which missing parameters are added.

@@ -11,7 +11,7 @@ use crate::commands::declaring::Commands;
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("string", Categories::STRING).since("1.0.0");
     group
-        .command("decr", Exactly(2), decr)
+        .command("decr", Exactly(2), async |cx| add(cx, -1).await)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::ACCESS | Access::UPDATE))
         .summary("Subtracts one from the integer in a key; a missing key counts as 0.")
@@ -25,7 +25,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("key:key decrement:integer")
         .complexity("O(1)");
     group
-        .command("incr", Exactly(2), incr)
+        .command("incr", Exactly(2), async |cx| add(cx, 1).await)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::ACCESS | Access::UPDATE))
         .summary("Adds one to the integer in a key; a missing key counts as 0.")
@@ -46,14 +46,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("key:key increment:double")
         .complexity("O(1)")
         .since("2.6.0");
-}
-
-async fn incr(cx: &mut Context<'_>) -> Outcome {
-    add(cx, 1).await
-}
-
-async fn decr(cx: &mut Context<'_>) -> Outcome {
-    add(cx, -1).await
 }
 
 async fn incr_by(cx: &mut Context<'_>) -> Outcome {

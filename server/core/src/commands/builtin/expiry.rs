@@ -14,7 +14,7 @@ use crate::commands::declaring::Commands;
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("generic", Categories::KEYSPACE);
     group
-        .command("expire", AtLeast(3), expire)
+        .command("expire", AtLeast(3), async |cx| set_expiry(cx, Unit::Seconds).await)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Lets a key expire after a number of seconds.")
@@ -23,7 +23,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("1.0.0")
         .changed("7.0.0", "`NX`, `XX`, `GT` and `LT` make it conditional.");
     group
-        .command("expireat", AtLeast(3), expire_at)
+        .command("expireat", AtLeast(3), async |cx| set_expiry(cx, Unit::UnixSeconds).await)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Lets a key expire at a point in time, given in Unix seconds.")
@@ -48,7 +48,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("2.2.0");
     group
-        .command("pexpire", AtLeast(3), pexpire)
+        .command("pexpire", AtLeast(3), async |cx| set_expiry(cx, Unit::Millis).await)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Lets a key expire after a number of milliseconds.")
@@ -57,7 +57,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("2.6.0")
         .changed("7.0.0", "`NX`, `XX`, `GT` and `LT` make it conditional.");
     group
-        .command("pexpireat", AtLeast(3), pexpire_at)
+        .command("pexpireat", AtLeast(3), async |cx| set_expiry(cx, Unit::UnixMillis).await)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Lets a key expire at a point in time, given in Unix milliseconds.")
@@ -96,22 +96,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("1.0.0")
         .changed("2.8.0", "Answers -2 for a missing key.");
-}
-
-async fn expire(cx: &mut Context<'_>) -> Outcome {
-    set_expiry(cx, Unit::Seconds).await
-}
-
-async fn pexpire(cx: &mut Context<'_>) -> Outcome {
-    set_expiry(cx, Unit::Millis).await
-}
-
-async fn expire_at(cx: &mut Context<'_>) -> Outcome {
-    set_expiry(cx, Unit::UnixSeconds).await
-}
-
-async fn pexpire_at(cx: &mut Context<'_>) -> Outcome {
-    set_expiry(cx, Unit::UnixMillis).await
 }
 
 fn conditions(cx: &Context<'_>) -> Result<ExpireConditions, Refusal> {

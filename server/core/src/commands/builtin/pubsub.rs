@@ -36,7 +36,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("2.0.0");
     group
         .treated(Treatment::PUBLISHES)
-        .immediate("publish", Exactly(3), publish)
+        .immediate("publish", Exactly(3), |cx| publish_as(cx, Kind::Channel))
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE | Flags::FAST | Flags::MAY_REPLICATE)
         .summary("Sends a message to the subscribers of a channel.")
         .arguments("channel:string message:string")
@@ -46,7 +46,7 @@ pub(super) fn declare(commands: &mut Commands) {
         )
         .since("2.0.0");
     group
-        .immediate("pubsub|channels", AtLeast(2), channels)
+        .immediate("pubsub|channels", AtLeast(2), |cx| names(cx, Kind::Channel))
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
         .summary("Names the channels that have subscribers.")
         .arguments("[pattern:pattern]")
@@ -69,7 +69,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) for the NUMSUB subcommand, where N is the number of requested channels")
         .since("2.8.0");
     group
-        .immediate("pubsub|shardchannels", AtLeast(2), shard_channels)
+        .immediate("pubsub|shardchannels", AtLeast(2), |cx| names(cx, Kind::ShardChannel))
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
         .summary("Names the shard channels that have subscribers.")
         .arguments("[pattern:pattern]")
@@ -98,7 +98,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("2.0.0");
     group
         .treated(Treatment::PUBLISHES)
-        .immediate("spublish", Exactly(3), spublish)
+        .immediate("spublish", Exactly(3), |cx| publish_as(cx, Kind::ShardChannel))
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE | Flags::FAST | Flags::MAY_REPLICATE)
         .keys(Keys::at(1, Access::NOT_KEY))
         .summary("Sends a message to the subscribers of a shard channel.")
@@ -142,14 +142,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("[channel:string...]")
         .complexity("O(N) where N is the number of channels to unsubscribe.")
         .since("2.0.0");
-}
-
-fn publish(cx: &mut Context<'_>) -> Outcome {
-    publish_as(cx, Kind::Channel)
-}
-
-fn spublish(cx: &mut Context<'_>) -> Outcome {
-    publish_as(cx, Kind::ShardChannel)
 }
 
 /// The messages of a script wait for its commit, and so do later ones of the same EXEC.
@@ -270,14 +262,6 @@ fn forget_if_empty(cx: &mut Context<'_>) {
     if cx.session.subscriptions.as_ref().is_none_or(|it| it.is_empty()) {
         cx.session.give_up_subscriptions();
     }
-}
-
-fn channels(cx: &mut Context<'_>) -> Outcome {
-    names(cx, Kind::Channel)
-}
-
-fn shard_channels(cx: &mut Context<'_>) -> Outcome {
-    names(cx, Kind::ShardChannel)
 }
 
 fn names(cx: &mut Context<'_>, kind: Kind) -> Outcome {

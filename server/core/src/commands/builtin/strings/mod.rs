@@ -110,7 +110,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("1.0.1");
     group
         .putting(|_| Some(1))
-        .command("psetex", Exactly(4), pset_ex)
+        .command("psetex", Exactly(4), async |cx| set_until(cx, Unit::Millis).await)
         .flags(Flags::WRITE | Flags::DENYOOM)
         .keys(Keys::at(1, Access::WRITTEN))
         .summary("Stores a string in a key that expires after a number of milliseconds.")
@@ -148,7 +148,7 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .treated(Treatment::QUICK)
         .putting(|_| Some(1))
-        .command("setex", Exactly(4), set_ex)
+        .command("setex", Exactly(4), async |cx| set_until(cx, Unit::Seconds).await)
         .flags(Flags::WRITE | Flags::DENYOOM)
         .keys(Keys::at(1, Access::WRITTEN))
         .summary("Stores a string in a key that expires after a number of seconds.")
@@ -389,14 +389,6 @@ async fn set_nx(cx: &mut Context<'_>) -> Outcome {
     let is_set = cx.db.set_with(cx.args.at(1), cx.args.at(2), &options, |_| {}).await?;
     cx.reply.integer(i64::from(is_set));
     Ok(())
-}
-
-async fn set_ex(cx: &mut Context<'_>) -> Outcome {
-    set_until(cx, Unit::Seconds).await
-}
-
-async fn pset_ex(cx: &mut Context<'_>) -> Outcome {
-    set_until(cx, Unit::Millis).await
 }
 
 async fn set_until(cx: &mut Context<'_>, unit: Unit) -> Outcome {
