@@ -15,7 +15,7 @@ use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::all_shards::on_all_shards;
 use ferrokit_server_core::commands::blocked::{Blocked, DeferredReply};
 use ferrokit_server_core::commands::builtin::waiting;
-use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::context::{Context, Replying};
 use ferrokit_server_core::commands::declaring::{Commands, Group};
 use ferrokit_server_core::commands::entry::Treatment;
 use ferrokit_server_core::commands::seams::Acknowledgers;
@@ -157,23 +157,14 @@ async fn list(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
 }
 
 fn describe(peer: &PeerStatus, reply: &mut Reply) {
-    let texts = [("name", &*peer.name), ("address", &peer.address), ("state", peer.state.name())];
-    let numbers = [
-        ("lag-ms", peer.lag_ms.cast_signed()),
-        ("pending-commits", peer.pending_commits.cast_signed()),
-        ("clock-skew-ms", peer.clock_skew_ms),
-    ];
-    reply.map(texts.len() + numbers.len() + 1);
-    for (field, text) in texts {
-        reply.bulk(field.as_bytes());
-        reply.bulk(text.as_bytes());
-    }
-    for (field, number) in numbers {
-        reply.bulk(field.as_bytes());
-        reply.integer(number);
-    }
-    reply.bulk(b"error");
-    reply.bulk(peer.error.as_bytes());
+    reply.map(7);
+    reply.field("name").bulk(peer.name.as_bytes());
+    reply.field("address").bulk(peer.address.as_bytes());
+    reply.field("state").bulk(peer.state.name().as_bytes());
+    reply.field("lag-ms").integer(peer.lag_ms.cast_signed());
+    reply.field("pending-commits").integer(peer.pending_commits.cast_signed());
+    reply.field("clock-skew-ms").integer(peer.clock_skew_ms);
+    reply.field("error").bulk(peer.error.as_bytes());
 }
 
 /// Waits for all writes so far, which include those of the client.

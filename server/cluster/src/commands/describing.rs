@@ -5,7 +5,7 @@ use std::fmt::Write;
 use ferrokit_module::Arity::Exactly;
 use ferrokit_module::{Flags, Outcome};
 use ferrokit_protocol::Reply;
-use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::context::{Context, Replying};
 use ferrokit_server_core::commands::declaring::Group;
 use ferrokit_server_core::commands::tenancy::Scope;
 use ferrokit_slots::wire::{Server, Shard};
@@ -153,8 +153,7 @@ fn replicas(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     let shard = view.map.shard_led_by(named(&view, cx.args.at(2))?.node);
     let shard = shard.ok_or_else(|| error("The specified node is not a master"))?;
     let lines: Vec<String> = view.map.replicas_of(shard).map(|it| line(cx, &view, it)).collect();
-    cx.reply.array(lines.len());
-    lines.iter().for_each(|line| cx.reply.bulk(line.as_bytes()));
+    cx.reply.bulks(lines.iter());
     Ok(())
 }
 
@@ -230,8 +229,7 @@ fn write_endpoint(reply: &mut Reply, endpoints: Endpoints<'_>, server: &Server) 
     further.retain(|(_, address, kind)| !address.is_empty() && *kind != endpoints.preferred);
     reply.map(further.len());
     for (name, address, _) in further {
-        reply.bulk(name.as_bytes());
-        reply.bulk(address.as_bytes());
+        reply.field(name).bulk(address.as_bytes());
     }
 }
 
@@ -252,11 +250,9 @@ fn shards(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
         let servers = view.map.primary_of(shard.id).into_iter().chain(view.map.replicas_of(shard));
         let servers: Vec<&Server> = servers.collect();
         cx.reply.map(2);
-        cx.reply.bulk(b"slots");
-        cx.reply.array(shard.slot_bounds.len());
+        cx.reply.field("slots").array(shard.slot_bounds.len());
         shard.slot_bounds.iter().for_each(|slot| cx.reply.integer((*slot).into()));
-        cx.reply.bulk(b"nodes");
-        cx.reply.array(servers.len());
+        cx.reply.field("nodes").array(servers.len());
         servers.iter().for_each(|server| write_member(cx, mode, &view, shard, server));
     }
     Ok(())

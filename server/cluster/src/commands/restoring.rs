@@ -17,7 +17,7 @@ use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::Outcome;
 use ferrokit_redis::{Refusal, Result};
 use ferrokit_server_core::commands::Services;
-use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::context::{Context, Replying};
 use ferrokit_server_core::commands::declaring::Group;
 use ferrokit_server_core::system::lock;
 use ferrokit_server_core::tenants::definition::Definition;
@@ -55,8 +55,7 @@ async fn restore(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     }
     if cx.args.is(2, "tenants") && cx.args.len() == 3 {
         let tenants = cx.services.tenants.all();
-        cx.reply.array(tenants.len());
-        tenants.iter().for_each(|tenant| cx.reply.bulk(tenant.name.as_bytes()));
+        cx.reply.bulks(tenants.iter().map(|tenant| tenant.name.as_bytes()));
         return Ok(());
     }
     // A step may take long, and a succession would wait for the pass.

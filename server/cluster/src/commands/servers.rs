@@ -8,7 +8,7 @@ use ferrokit_protocol::{parse_integer, shown};
 use ferrokit_redis::{Refusal, Result};
 use ferrokit_server_core::commands::builtin::connection::log_in_as;
 use ferrokit_server_core::commands::builtin::help;
-use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::context::{Context, Replying};
 use ferrokit_server_core::commands::declaring::Group;
 use ferrokit_server_core::configuration::settings::primary::{Primary, parse_host};
 use ferrokit_server_replication::state::hooks::RegionHooks;
@@ -260,8 +260,7 @@ async fn forget(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
 
 async fn recover(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     let lost = with_agent(cx, mode, async |agent| agent.recover().await).await?;
-    cx.reply.array(lost.len());
-    lost.iter().for_each(|name| cx.reply.bulk(name.as_bytes()));
+    cx.reply.bulks(lost.iter());
     Ok(())
 }
 

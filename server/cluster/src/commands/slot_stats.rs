@@ -8,7 +8,7 @@ use ferrokit_module::{Flags, Outcome};
 use ferrokit_protocol::parse_integer;
 use ferrokit_redis::{Refusal, Result};
 use ferrokit_server_core::commands::builtin::arguments::slot_at;
-use ferrokit_server_core::commands::context::{Context, Origin};
+use ferrokit_server_core::commands::context::{Context, Origin, Replying};
 use ferrokit_server_core::commands::declaring::Group;
 use ferrokit_slots::wire::Shard;
 use ferrokit_slots::{SLOTS, Slot, SlotSet, Volume, slot_of};
@@ -98,8 +98,7 @@ async fn slot_stats(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
         cx.reply.integer(slot.into());
         cx.reply.map(shown.clone().count());
         for ((name, _), value) in shown {
-            cx.reply.bulk(name.as_bytes());
-            cx.reply.integer(value.cast_signed());
+            cx.reply.field(name).integer(value.cast_signed());
         }
     }
     Ok(())

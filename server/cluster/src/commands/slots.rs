@@ -9,7 +9,7 @@ use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::shown;
 use ferrokit_redis::{ClientId, Refusal, Result};
 use ferrokit_server_core::commands::builtin::arguments::slot_at;
-use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::context::{Context, Replying};
 use ferrokit_server_core::commands::declaring::Group;
 use ferrokit_server_core::commands::tenancy::Scope;
 use ferrokit_server_replication::commands::trim_slots::remove_keys;
@@ -273,8 +273,7 @@ async fn get_keys(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     }
     keys.sort_unstable();
     keys.dedup();
-    cx.reply.array(keys.len());
-    keys.iter().for_each(|key| cx.reply.bulk(key));
+    cx.reply.bulks(keys.iter());
     Ok(())
 }
 
@@ -412,8 +411,7 @@ async fn list_moves(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
         ];
         cx.reply.map(fields.len());
         for (name, value) in fields {
-            cx.reply.bulk(name.as_bytes());
-            cx.reply.bulk(value.as_bytes());
+            cx.reply.field(name).bulk(value.as_bytes());
         }
     }
     Ok(())

@@ -7,6 +7,7 @@ use ferrokit_redis::Db;
 
 use super::effects::{Effect, Effects};
 use super::entry::CommandEntry;
+pub use super::replying::Replying;
 use super::scratch::Scratch;
 use super::services::Services;
 use super::session::Session;

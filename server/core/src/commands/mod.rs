@@ -13,7 +13,7 @@
 //! | `builtin` | the server's own commands, each declared beside its handler |
 //! | `registry`, `entry`, `declaring` | all commands by name; one of them; how a file declares its own |
 //! | `dispatch`, `run`, `sharing` | how the workers hand over requests |
-//! | `context`, `services`, `scratch` | what a handler gets |
+//! | `context`, `services`, `scratch`, `replying` | what a handler gets, and how it writes maps |
 //! | `session`, `transacting`, `blocked` | what a client keeps between commands |
 //! | `metering`, `effects`, `tracked_reads` | what a command leaves in statistics, logs and tracking |
 //! | `permission`, `redaction` | whether a user may run a request; what logs may show of it |
@@ -45,6 +45,7 @@ mod reconfigure;
 pub mod redaction;
 pub mod registry;
 mod relaying;
+mod replying;
 mod run;
 mod scratch;
 pub mod seams;

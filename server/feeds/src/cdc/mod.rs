@@ -4,7 +4,7 @@
 
 pub(crate) mod info;
 pub(crate) mod metrics;
-mod reports;
+pub(crate) mod reports;
 
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use ferrokit_redis::feeds::WhenFull;
 use ferrokit_redis::records::{self, Records};
 use ferrokit_server_core::access::selector::{KeyUse, Selector};
 use ferrokit_server_core::commands::all_shards::on_all_shards;
-use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::context::{Context, Replying};
 use ferrokit_server_core::commands::permission;
 
 use super::{check_presence, named};
@@ -68,19 +68,18 @@ pub(super) async fn info(cx: &mut Context<'_>) -> Outcome {
     .await
 }
 
-fn encode_names<'n>(names: impl Iterator<Item = &'n [u8]>) -> Vec<u8> {
+pub(crate) fn encode_names<'n>(names: impl Iterator<Item = &'n [u8]>) -> Vec<u8> {
     records::encode(&names.map(|name| (name.to_vec(), Vec::new())).collect())
 }
 
-fn decode_all(answers: &[Vec<u8>]) -> Result<Vec<Records>> {
+pub(crate) fn decode_all(answers: &[Vec<u8>]) -> Result<Vec<Records>> {
     answers.iter().map(|answer| records::decode(answer)).collect()
 }
 
-fn write_names(answers: &[Vec<u8>], reply: &mut Reply) -> Outcome {
+pub(crate) fn write_names(answers: &[Vec<u8>], reply: &mut Reply) -> Outcome {
     let names: BTreeSet<_> =
         decode_all(answers)?.into_iter().flat_map(Records::into_keys).collect();
-    reply.array(names.len());
-    names.iter().for_each(|name| reply.bulk(name));
+    reply.bulks(names.iter());
     Ok(())
 }
 
@@ -119,14 +118,11 @@ fn write_info(reports: &[Records], reply: &mut Reply) {
     reply.map(3 + FIGURES.len());
     reply.bulk(NAME);
     reply.bulk(text_of(NAME));
-    reply.bulk(b"prefixes");
-    reply.array(prefixes.len());
-    prefixes.iter().for_each(|(_, prefix)| reply.bulk(prefix));
+    reply.field("prefixes").bulks(prefixes.iter().map(|(_, prefix)| prefix));
     reply.bulk(ON_FULL);
     reply.bulk(text_of(ON_FULL));
     for (name, combine) in FIGURES {
         let numbers = reports.iter().filter_map(|it| parse_integer(it.get(name.as_bytes())?));
-        reply.bulk(name.as_bytes());
-        reply.unsigned(numbers.map(i64::unsigned_abs).fold(0, combine));
+        reply.field(name).unsigned(numbers.map(i64::unsigned_abs).fold(0, combine));
     }
 }

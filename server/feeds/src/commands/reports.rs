@@ -8,9 +8,10 @@ use ferrokit_protocol::Reply;
 use ferrokit_redis::records::{self, Records};
 use ferrokit_redis::streams::BatchLimits;
 use ferrokit_redis::{RefusalKind, Result};
-use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::context::{Context, Replying};
 
 use super::{NO_SUCH_PIPELINE, on_all_shards, owns};
+use crate::cdc::reports::{decode_all, encode_names, write_names};
 use crate::pipelines::access::PipelineAccess;
 use crate::pipelines::definition::{Definition, Property, number_in};
 use crate::pipelines::status::COUNTERS;
@@ -28,16 +29,9 @@ pub(super) async fn list(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Ou
     let answer = async |cx: &mut Context<'_>| {
         let catalog = pipelines.catalog(&mut cx.db).await?;
         let visible = catalog.all().filter(|definition| check_access(cx, definition).is_ok());
-        let names = visible.map(|definition| (definition.name.clone().into_bytes(), Vec::new()));
-        Ok(records::encode(&names.collect()))
+        Ok(encode_names(visible.map(|definition| definition.name.as_bytes())))
     };
-    on_all_shards(cx, &[], answer, |answers, reply| {
-        let names: Records = decode_all(&answers)?.into_iter().flatten().collect();
-        reply.array(names.len());
-        names.keys().for_each(|name| reply.bulk(name));
-        Ok(())
-    })
-    .await
+    on_all_shards(cx, &[], answer, |answers, reply| write_names(&answers, reply)).await
 }
 
 pub(super) async fn info(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Outcome {
@@ -84,10 +78,6 @@ async fn report(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Result<Vec<
     Ok(records::encode(&report))
 }
 
-fn decode_all(answers: &[Vec<u8>]) -> Result<Vec<Records>> {
-    answers.iter().map(|answer| records::decode(answer)).collect()
-}
-
 fn write_info(reports: &[Records], reply: &mut Reply) -> Outcome {
     let all = |name: &'static str| reports.iter().map(move |it| it.get(name.as_bytes()));
     let sum = |name| reports.iter().filter_map(|it| number_in(it, name)).sum::<u64>();
@@ -118,8 +108,7 @@ fn write_info(reports: &[Records], reply: &mut Reply) -> Outcome {
     let named = reports.iter().flatten();
     let positions: Vec<_> =
         named.filter_map(|(name, id)| Some((name.strip_prefix(POSITION)?, id))).collect();
-    reply.bulk(b"positions");
-    reply.map(positions.len());
+    reply.field("positions").map(positions.len());
     for (key, id) in positions {
         reply.bulk(key);
         reply.bulk(id);

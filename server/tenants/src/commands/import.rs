@@ -11,7 +11,7 @@ use ferrokit_module::Outcome;
 use ferrokit_redis::rdb::Loaded;
 use ferrokit_redis::{Refusal, Result};
 use ferrokit_server_core::commands::Services;
-use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::context::{Context, Replying};
 use ferrokit_server_core::commands::declaring::Group;
 use ferrokit_server_core::commands::importing::Import;
 use ferrokit_server_core::persistence::file_reader::FileReader;
@@ -76,8 +76,7 @@ async fn import(cx: &mut Context<'_>, peers: &Peers) -> Outcome {
     }
     cx.reply.map(counts.len());
     for (name, count) in counts {
-        cx.reply.bulk(name.as_bytes());
-        cx.reply.unsigned(count);
+        cx.reply.field(name).unsigned(count);
     }
     Ok(())
 }

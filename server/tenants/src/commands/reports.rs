@@ -2,8 +2,7 @@
 
 use ferrokit_module::Arity::Exactly;
 use ferrokit_module::Outcome;
-use ferrokit_protocol::Reply;
-use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::context::{Context, Replying};
 use ferrokit_server_core::commands::declaring::Group;
 use ferrokit_server_core::tenants::definition::Quota;
 use ferrokit_server_core::tenants::erasures::Finished;
@@ -32,8 +31,7 @@ pub(super) fn declare(group: &mut Group<'_>) {
 
 fn list(cx: &mut Context<'_>) -> Outcome {
     let tenants = cx.services.tenants.all();
-    cx.reply.array(tenants.len());
-    tenants.iter().for_each(|tenant| cx.reply.bulk(tenant.name.as_bytes()));
+    cx.reply.bulks(tenants.iter().map(|tenant| tenant.name.as_bytes()));
     Ok(())
 }
 
@@ -42,17 +40,16 @@ fn info(cx: &mut Context<'_>) -> Outcome {
     let tenant = services.tenants.get(cx.args.at(2))?;
     let definition = tenant.definition();
     let awake = services.awake_tenants.of(&tenant);
-    let texts = [
-        ("name", &*tenant.name),
-        ("state", if awake.is_some() { "awake" } else { "asleep" }),
-        ("eviction", definition.eviction_policy()),
-    ];
+    let state = if awake.is_some() { "awake" } else { "asleep" };
     let mut numbers = Vec::from(Quota::ALL.map(|quota| (quota.name(), definition.limit(quota))));
     numbers.push(("bytes", services.persistence.bytes_of(tenant.partition)));
     numbers.push(("clients", awake.map_or(0, |it| it.clients.table.count() as u64)));
     numbers.extend(COUNTERS.into_iter().map(|(name, _)| name).zip(tenant.usage.totals()));
-    cx.reply.map(texts.len() + numbers.len());
-    write_fields(cx.reply, &texts, &numbers);
+    cx.reply.map(3 + numbers.len());
+    cx.reply.field("name").bulk(tenant.name.as_bytes());
+    cx.reply.field("state").bulk(state.as_bytes());
+    cx.reply.field("eviction").bulk(definition.eviction_policy().as_bytes());
+    numbers.into_iter().for_each(|(name, number)| cx.reply.field(name).unsigned(number));
     Ok(())
 }
 
@@ -65,30 +62,18 @@ async fn erasures(cx: &mut Context<'_>) -> Outcome {
     cx.reply.array(removals.len());
     for (partition, removal) in removals {
         let erased_at = finished.at(partition, &removal);
-        let texts =
-            [("name", &*removal.name), ("state", erased_at.map_or("erasing", |_| "erased"))];
-        let numbers =
-            [("dropped_ms", removal.dropped_at.0), ("erased_ms", erased_at.map_or(0, |it| it.0))];
-        cx.reply.map(texts.len() + numbers.len() + 1);
-        write_fields(cx.reply, &texts, &numbers);
+        cx.reply.map(5);
+        cx.reply.field("name").bulk(removal.name.as_bytes());
+        cx.reply.field("state").bulk(erased_at.map_or("erasing", |_| "erased").as_bytes());
+        cx.reply.field("dropped_ms").unsigned(removal.dropped_at.0);
+        cx.reply.field("erased_ms").unsigned(erased_at.map_or(0, |it| it.0));
         let holders = copies.iter().filter(|copy| erased_at.is_none_or(|at| copy.since <= at));
-        cx.reply.bulk(b"copies");
-        cx.reply.array(holders.clone().count());
+        cx.reply.field("copies").array(holders.clone().count());
         for copy in holders {
             cx.reply.map(2);
-            write_fields(cx.reply, &[("kind", copy.kind), ("location", &copy.location)], &[]);
+            cx.reply.field("kind").bulk(copy.kind.as_bytes());
+            cx.reply.field("location").bulk(copy.location.as_bytes());
         }
     }
     Ok(())
-}
-
-fn write_fields(reply: &mut Reply, texts: &[(&str, &str)], numbers: &[(&str, u64)]) {
-    for (name, text) in texts {
-        reply.bulk(name.as_bytes());
-        reply.bulk(text.as_bytes());
-    }
-    for (name, number) in numbers {
-        reply.bulk(name.as_bytes());
-        reply.unsigned(*number);
-    }
 }

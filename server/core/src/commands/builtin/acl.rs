@@ -12,7 +12,7 @@ use crate::access::declarations;
 use crate::access::selector::Selector;
 use crate::access::users::{Change, DEFAULT_USER, is_name};
 use crate::clients::client::Ending;
-use crate::commands::context::Context;
+use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 use crate::commands::permission;
 use crate::commands::tenancy::Scope;
@@ -140,8 +140,7 @@ fn cat(cx: &mut Context<'_>) -> Outcome {
 /// All users, as lines of an ACL file.
 fn list(cx: &mut Context<'_>) -> Outcome {
     let lines = cx.services.access.users.lines();
-    cx.reply.array(lines.len());
-    lines.iter().for_each(|line| cx.reply.bulk(&declarations::text_of(line)));
+    cx.reply.bulks(lines.iter().map(declarations::text_of));
     Ok(())
 }
 
@@ -156,22 +155,17 @@ fn get_user(cx: &mut Context<'_>) -> Outcome {
     let hashes = permissions.password_hashes();
     let (root, others) = permissions.selectors().split_at(1);
     cx.reply.map(3 + entries_of(&root[0]) + usize::from(permissions.tenant().is_some()));
-    cx.reply.bulk(b"flags");
-    cx.reply.set(flags.len());
+    cx.reply.field("flags").set(flags.len());
     flags.iter().for_each(|flag| cx.reply.bulk(flag.as_bytes()));
-    cx.reply.bulk(b"passwords");
-    cx.reply.array(hashes.len());
-    hashes.iter().for_each(|hash| cx.reply.bulk(hash.as_bytes()));
+    cx.reply.field("passwords").bulks(hashes.iter());
     write_selector(cx.reply, &root[0]);
-    cx.reply.bulk(b"selectors");
-    cx.reply.array(others.len());
+    cx.reply.field("selectors").array(others.len());
     for selector in others {
         cx.reply.map(entries_of(selector));
         write_selector(cx.reply, selector);
     }
     if let Some(tenant) = permissions.tenant() {
-        cx.reply.bulk(b"namespace");
-        cx.reply.bulk(tenant.as_bytes());
+        cx.reply.field("namespace").bulk(tenant.as_bytes());
     }
     Ok(())
 }
@@ -182,17 +176,11 @@ fn entries_of(selector: &Selector) -> usize {
 }
 
 fn write_selector(reply: &mut Reply, selector: &Selector) {
-    for (name, words) in [
-        ("commands", selector.command_words()),
-        ("keys", selector.key_words()),
-        ("channels", selector.channel_words()),
-    ] {
-        reply.bulk(name.as_bytes());
-        reply.bulk(&words.join(&b' '));
-    }
+    reply.field("commands").bulk(&selector.command_words().join(&b' '));
+    reply.field("keys").bulk(&selector.key_words().join(&b' '));
+    reply.field("channels").bulk(&selector.channel_words().join(&b' '));
     if let Some(word) = selector.database_word() {
-        reply.bulk(b"databases");
-        reply.bulk(if word.starts_with(b"db=") { &word } else { b"" });
+        reply.field("databases").bulk(if word.starts_with(b"db=") { &word } else { b"" });
     }
 }
 
@@ -298,29 +286,18 @@ fn log(cx: &mut Context<'_>) -> Outcome {
     reply.array(entries.len());
     for entry in entries {
         reply.map(10);
-        reply.bulk(b"count");
-        reply.integer(entry.count.cast_signed());
-        for (name, value) in [
-            ("reason", entry.denial.reason.name().as_bytes()),
-            ("context", entry.denial.setting.name().as_bytes()),
-            ("object", &entry.denial.object),
-            ("username", &entry.denial.user),
-        ] {
-            reply.bulk(name.as_bytes());
-            reply.bulk(value);
-        }
-        reply.bulk(b"age-seconds");
-        reply.double(now.saturating_sub(entry.last_unix_millis) as f64 / 1000.0);
-        reply.bulk(b"client-info");
-        reply.bulk(entry.client.as_bytes());
-        for (name, value) in [
-            ("entry-id", entry.id),
-            ("timestamp-created", entry.first_unix_millis),
-            ("timestamp-last-updated", entry.last_unix_millis),
-        ] {
-            reply.bulk(name.as_bytes());
-            reply.integer(value.cast_signed());
-        }
+        reply.field("count").integer(entry.count.cast_signed());
+        reply.field("reason").bulk(entry.denial.reason.name().as_bytes());
+        reply.field("context").bulk(entry.denial.setting.name().as_bytes());
+        reply.field("object").bulk(&entry.denial.object);
+        reply.field("username").bulk(&entry.denial.user);
+        reply
+            .field("age-seconds")
+            .double(now.saturating_sub(entry.last_unix_millis) as f64 / 1000.0);
+        reply.field("client-info").bulk(entry.client.as_bytes());
+        reply.field("entry-id").integer(entry.id.cast_signed());
+        reply.field("timestamp-created").integer(entry.first_unix_millis.cast_signed());
+        reply.field("timestamp-last-updated").integer(entry.last_unix_millis.cast_signed());
     }
     Ok(())
 }
@@ -393,8 +370,7 @@ fn generate_password(cx: &mut Context<'_>) -> Outcome {
 
 fn users(cx: &mut Context<'_>) -> Outcome {
     let users = cx.services.access.users.all();
-    cx.reply.array(users.len());
-    users.iter().for_each(|user| cx.reply.bulk(&user.name));
+    cx.reply.bulks(users.iter().map(|user| &user.name));
     Ok(())
 }
 

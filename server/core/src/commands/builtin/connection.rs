@@ -16,7 +16,7 @@ use crate::access::denials::{Denial, Reason};
 use crate::access::user::User;
 use crate::access::users::DEFAULT_USER;
 use crate::clients::client::ClientFlags;
-use crate::commands::context::Context;
+use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 use crate::commands::entry::Treatment;
 use crate::commands::permission;
@@ -194,19 +194,13 @@ fn hello(cx: &mut Context<'_>) -> Outcome {
     let id = i64::try_from(client.id).unwrap_or(i64::MAX);
     let reply = &mut *cx.reply;
     reply.map(7);
-    for (key, value) in [("server", "redis"), ("version", REDIS_VERSION)] {
-        reply.bulk(key.as_bytes());
-        reply.bulk(value.as_bytes());
-    }
-    for (key, value) in [("proto", i64::from(version)), ("id", id)] {
-        reply.bulk(key.as_bytes());
-        reply.integer(value);
-    }
+    reply.field("server").bulk(b"redis");
+    reply.field("version").bulk(REDIS_VERSION.as_bytes());
+    reply.field("proto").integer(version);
+    reply.field("id").integer(id);
     let role = if cx.services.role.is_replica() { "replica" } else { "master" };
-    for (key, value) in [("mode", cx.services.mode()), ("role", role)] {
-        reply.bulk(key.as_bytes());
-        reply.bulk(value.as_bytes());
-    }
+    reply.field("mode").bulk(cx.services.mode().as_bytes());
+    reply.field("role").bulk(role.as_bytes());
     reply.bulk(b"modules");
     modules::write_list(reply, &cx.services.registry);
     Ok(())

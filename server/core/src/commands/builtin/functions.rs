@@ -10,7 +10,7 @@ use ferrokit_redis::{Db, Refusal, glob};
 
 use super::help;
 use super::scripting::is_flush_mode;
-use crate::commands::context::Context;
+use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 use crate::commands::redaction;
 use crate::scripts::{
@@ -239,20 +239,13 @@ fn describe(reply: &mut Reply, library: &Library, has_code: bool) {
     reply.array(library.functions.len());
     for function in &library.functions {
         reply.map(3);
-        reply.bulk(b"name");
-        reply.bulk(function.name.as_bytes());
-        reply.bulk(b"description");
-        match &function.description {
-            Some(description) => reply.bulk(description),
-            None => reply.null(),
-        }
-        reply.bulk(b"flags");
-        reply.set(function.flags.names().count());
+        reply.field("name").bulk(function.name.as_bytes());
+        reply.field("description").bulk_or_null(function.description.as_deref());
+        reply.field("flags").set(function.flags.names().count());
         function.flags.names().for_each(|name| reply.status(name));
     }
     if has_code {
-        reply.bulk(b"library_code");
-        reply.bulk(&library.source.text);
+        reply.field("library_code").bulk(&library.source.text);
     }
 }
 
@@ -270,14 +263,11 @@ fn stats(cx: &mut Context<'_>) -> Outcome {
         let request = running.request.as_command();
         let time = cx.services.monotonic().saturating_sub(running.since);
         reply.map(3);
-        reply.bulk(b"name");
-        reply.bulk(request.at(1));
-        reply.bulk(b"command");
-        reply.array(request.len());
+        reply.field("name").bulk(request.at(1));
+        reply.field("command").array(request.len());
         let entry = cx.services.registry.named_by(request).unwrap_or(cx.entry);
         redaction::arguments(cx.session, entry, request).for_each(|argument| reply.bulk(argument));
-        reply.bulk(b"duration_ms");
-        reply.integer(i64::try_from(time.as_millis()).unwrap_or(i64::MAX));
+        reply.field("duration_ms").integer(i64::try_from(time.as_millis()).unwrap_or(i64::MAX));
     } else {
         reply.null();
     }
@@ -287,12 +277,11 @@ fn stats(cx: &mut Context<'_>) -> Outcome {
     let engines: &[_] = if has_wasm { &[Library::LUA, Library::WASM] } else { &[Library::LUA] };
     reply.map(engines.len());
     for engine in engines {
-        reply.bulk(engine.as_bytes());
-        reply.map(2);
-        reply.bulk(b"libraries_count");
-        reply.count(libraries.of_engine(engine).count());
-        reply.bulk(b"functions_count");
-        reply.count(libraries.of_engine(engine).map(|library| library.functions.len()).sum());
+        reply.field(engine).map(2);
+        reply.field("libraries_count").count(libraries.of_engine(engine).count());
+        reply
+            .field("functions_count")
+            .count(libraries.of_engine(engine).map(|library| library.functions.len()).sum());
     }
     Ok(())
 }

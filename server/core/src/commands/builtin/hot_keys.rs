@@ -8,7 +8,7 @@ use ferrokit_protocol::{Reply, SlotSet};
 use ferrokit_redis::{Refusal, Result};
 
 use super::arguments::slot_at;
-use crate::commands::context::Context;
+use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 use crate::commands::session::Modes;
 use crate::statistics::hot_keys::{Collection, Ranking};
@@ -173,8 +173,7 @@ fn get(cx: &mut Context<'_>) -> Outcome {
     totals.into_iter().for_each(|(name, total)| write_number(reply, name.as_bytes(), total));
     for (name, ranking, unit) in rankings {
         let Some(top) = ranking.as_ref().map(|it| it.top(collection.count)) else { continue };
-        reply.bulk(name.as_bytes());
-        reply.array(2 * top.len());
+        reply.field(name).array(2 * top.len());
         top.into_iter().for_each(|(key, sum)| write_number(reply, key, sum / unit));
     }
     Ok(())

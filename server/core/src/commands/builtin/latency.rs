@@ -7,7 +7,7 @@ use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::shown;
 use ferrokit_redis::Refusal;
 
-use crate::commands::context::Context;
+use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 use crate::commands::entry::CommandEntry;
 use crate::statistics::{Distribution, Sample, Series};
@@ -124,12 +124,9 @@ fn histogram(cx: &mut Context<'_>) -> Outcome {
     cx.reply.map(distributions.len());
     for (name, distribution) in distributions {
         let steps = distribution.by_doubling_micros();
-        cx.reply.bulk(name.as_bytes());
-        cx.reply.map(2);
-        cx.reply.bulk(b"calls");
-        cx.reply.integer(number(distribution.total()));
-        cx.reply.bulk(b"histogram_usec");
-        cx.reply.map(steps.len());
+        cx.reply.field(name).map(2);
+        cx.reply.field("calls").integer(number(distribution.total()));
+        cx.reply.field("histogram_usec").map(steps.len());
         for (micros, count) in steps {
             cx.reply.integer(number(micros));
             cx.reply.integer(number(count));

@@ -6,7 +6,7 @@ use ferrokit_protocol::Reply;
 use ferrokit_redis::Refusal;
 use ferrokit_redis::lcs::{Common, common_length, longest_common_subsequence};
 
-use crate::commands::context::Context;
+use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 
 pub(super) fn declare(commands: &mut Commands) {
@@ -80,8 +80,7 @@ async fn lcs(cx: &mut Context<'_>) -> Outcome {
 fn write_matches(reply: &mut Reply, common: &Common, options: &LcsOptions) {
     let shown = common.matches.iter().filter(|it| it.len() >= options.match_len_min);
     reply.map(2);
-    reply.bulk(b"matches");
-    reply.array(shown.clone().count());
+    reply.field("matches").array(shown.clone().count());
     for it in shown {
         reply.array(2 + usize::from(options.with_match_len));
         for (first, last) in [it.a, it.b] {
@@ -93,6 +92,5 @@ fn write_matches(reply: &mut Reply, common: &Common, options: &LcsOptions) {
             reply.count(it.len());
         }
     }
-    reply.bulk(b"len");
-    reply.count(common.bytes.len());
+    reply.field("len").count(common.bytes.len());
 }

@@ -7,7 +7,7 @@ use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_redis::Refusal;
 
-use crate::commands::context::Context;
+use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 use crate::commands::tenancy::Scope;
 use crate::system::allocator;
@@ -181,12 +181,10 @@ async fn stats(cx: &mut Context<'_>) -> Outcome {
     ];
     cx.reply.map(figures.len() + ratios.len() + 2 * overheads.len());
     for (name, value) in figures {
-        cx.reply.bulk(name.as_bytes());
-        cx.reply.integer(i64::try_from(value).unwrap_or(i64::MAX));
+        cx.reply.field(name).integer(i64::try_from(value).unwrap_or(i64::MAX));
     }
     for (name, value) in ratios {
-        cx.reply.bulk(name.as_bytes());
-        cx.reply.double(value);
+        cx.reply.field(name).double(value);
     }
     for (ratio_name, bytes_name, (ratio, bytes)) in overheads {
         cx.reply.bulk(ratio_name.as_bytes());

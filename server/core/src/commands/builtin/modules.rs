@@ -5,7 +5,7 @@ use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::Reply;
 use ferrokit_redis::Refusal;
 
-use crate::commands::context::Context;
+use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 use crate::commands::registry::{ListedModule, Registry};
 use crate::commands::tenancy::Scope;
@@ -61,14 +61,10 @@ pub(super) fn write_list(reply: &mut Reply, registry: &Registry) {
     reply.array(registry.modules.len());
     for ListedModule { name, version, .. } in &registry.modules {
         reply.map(4);
-        reply.bulk(b"name");
-        reply.bulk(name.as_bytes());
-        reply.bulk(b"ver");
-        reply.integer(i64::from(*version));
-        reply.bulk(b"path");
-        reply.bulk(b"");
-        reply.bulk(b"args");
-        reply.array(0);
+        reply.field("name").bulk(name.as_bytes());
+        reply.field("ver").integer(i64::from(*version));
+        reply.field("path").bulk(b"");
+        reply.field("args").array(0);
     }
 }
 

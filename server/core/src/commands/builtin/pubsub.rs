@@ -11,7 +11,7 @@ use super::help;
 use crate::access::permissions::Permissions;
 use crate::clients::client::Ending;
 use crate::clients::pubsub::{Kind, Subscriptions};
-use crate::commands::context::Context;
+use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 use crate::commands::entry::Treatment;
 use crate::commands::permission;
@@ -269,8 +269,7 @@ fn names(cx: &mut Context<'_>, kind: Kind) -> Outcome {
         return Err(help::wrong_subcommand(cx, "PUBSUB"));
     }
     let names = cx.services.clients.pubsub.names(kind, cx.args.get(2));
-    cx.reply.array(names.len());
-    names.iter().for_each(|name| cx.reply.bulk(name));
+    cx.reply.bulks(names.iter());
     Ok(())
 }
 

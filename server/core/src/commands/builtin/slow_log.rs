@@ -6,7 +6,7 @@ use ferrokit_protocol::{Reply, parse_integer};
 use ferrokit_redis::Refusal;
 
 use super::help;
-use crate::commands::context::Context;
+use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 use crate::statistics::SlowLog;
 
@@ -118,8 +118,7 @@ fn write_newest(log: &SlowLog, count: usize, reply: &mut Reply) -> Outcome {
         reply.integer(number(command.id));
         reply.integer(number(command.at_secs));
         reply.integer(number(command.amount));
-        reply.array(command.arguments.len());
-        command.arguments.iter().for_each(|argument| reply.bulk(argument));
+        reply.bulks(command.arguments.iter());
         reply.bulk(command.client.as_bytes());
         reply.bulk(command.client_name.as_bytes());
     }

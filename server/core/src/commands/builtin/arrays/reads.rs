@@ -9,7 +9,7 @@ use ferrokit_redis::arrays::{INDEX_MAX, SLICE_LEN};
 use ferrokit_redis::{End, Refusal};
 
 use super::{all_indexes, limit_at, range_at, write_element};
-use crate::commands::context::Context;
+use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 
 /// Redis calls a slice with more elements dense.
@@ -220,12 +220,10 @@ async fn info(cx: &mut Context<'_>) -> Outcome {
     }
     cx.reply.map(counts.len() + means.len());
     for (name, count) in counts {
-        cx.reply.bulk(name.as_bytes());
-        cx.reply.unsigned(count);
+        cx.reply.field(name).unsigned(count);
     }
     for (name, mean) in means {
-        cx.reply.bulk(name.as_bytes());
-        cx.reply.score(mean);
+        cx.reply.field(name).score(mean);
     }
     Ok(())
 }

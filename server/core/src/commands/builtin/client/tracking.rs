@@ -10,7 +10,7 @@ use ferrokit_redis::Refusal;
 
 use crate::clients::client::ClientFlags;
 use crate::clients::tracking::{Choice, Options};
-use crate::commands::context::Context;
+use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 use crate::commands::entry::Treatment;
 use crate::commands::session::{Modes, Session};
@@ -304,13 +304,10 @@ fn info(cx: &mut Context<'_>) -> Outcome {
     }
     let reply = &mut *cx.reply;
     reply.map(3);
-    reply.bulk(b"flags");
-    reply.set(flags.len());
+    reply.field("flags").set(flags.len());
     flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
-    reply.bulk(b"redirect");
-    reply.integer(client.redirect());
-    reply.bulk(b"prefixes");
-    reply.array(prefixes.map_or(0, BTreeSet::len));
+    reply.field("redirect").integer(client.redirect());
+    reply.field("prefixes").array(prefixes.map_or(0, BTreeSet::len));
     prefixes.into_iter().flatten().for_each(|prefix| reply.bulk(prefix));
     Ok(())
 }

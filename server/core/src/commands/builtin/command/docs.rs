@@ -3,6 +3,7 @@
 use ferrokit_module::syntax::{self, Argument};
 use ferrokit_protocol::Reply;
 
+use crate::commands::context::Replying;
 use crate::commands::entry::CommandEntry;
 use crate::commands::registry::Registry;
 
@@ -74,8 +75,7 @@ impl<'r> Map<'r> {
     /// Begins a field. The caller writes its value.
     fn field(&mut self, name: &str) -> &mut Reply {
         self.fields += 1;
-        self.reply.bulk(name.as_bytes());
-        self.reply
+        self.reply.field(name)
     }
 
     fn text(&mut self, name: &str, text: Option<&str>) {

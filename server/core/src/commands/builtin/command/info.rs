@@ -3,6 +3,7 @@
 use ferrokit_module::{Arity, KeyPlace, Keys};
 use ferrokit_protocol::Reply;
 
+use crate::commands::context::Replying;
 use crate::commands::entry::CommandEntry;
 use crate::commands::registry::Registry;
 
@@ -49,8 +50,7 @@ fn fixed_range(groups: &[Keys]) -> [i64; 3] {
 fn write_keys(reply: &mut Reply, keys: &Keys) {
     reply.map(3 + usize::from(keys.notes.is_some()));
     if let Some(notes) = keys.notes {
-        reply.bulk(b"notes");
-        reply.bulk(notes.as_bytes());
+        reply.field("notes").bulk(notes.as_bytes());
     }
     reply.bulk(b"flags");
     write_names(reply, keys.access.names());
@@ -81,17 +81,13 @@ fn write_keys(reply: &mut Reply, keys: &Keys) {
 
 fn write_spec(reply: &mut Reply, kind: &str, keyword: Option<&str>, fields: &[(&str, i64)]) {
     reply.map(2);
-    reply.bulk(b"type");
-    reply.bulk(kind.as_bytes());
-    reply.bulk(b"spec");
-    reply.map(fields.len() + usize::from(keyword.is_some()));
+    reply.field("type").bulk(kind.as_bytes());
+    reply.field("spec").map(fields.len() + usize::from(keyword.is_some()));
     if let Some(keyword) = keyword {
-        reply.bulk(b"keyword");
-        reply.bulk(keyword.as_bytes());
+        reply.field("keyword").bulk(keyword.as_bytes());
     }
     for (name, value) in fields {
-        reply.bulk(name.as_bytes());
-        reply.integer(*value);
+        reply.field(name).integer(*value);
     }
 }
 

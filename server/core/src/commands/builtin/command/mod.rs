@@ -8,7 +8,7 @@ use ferrokit_module::{Access, Categories, Flags, KeyPlace, Outcome};
 use ferrokit_protocol::Command;
 use ferrokit_redis::{Refusal, glob};
 
-use crate::commands::context::Context;
+use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 use crate::commands::entry::CommandEntry;
 
@@ -129,8 +129,7 @@ fn list(cx: &mut Context<'_>) -> Outcome {
             return Err(Refusal::SYNTAX);
         }
     }
-    cx.reply.array(entries.len());
-    entries.into_iter().for_each(|entry| cx.reply.bulk(entry.name.as_bytes()));
+    cx.reply.bulks(entries.iter().map(|entry| entry.name.as_bytes()));
     Ok(())
 }
 

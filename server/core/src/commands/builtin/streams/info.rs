@@ -11,7 +11,7 @@ use ferrokit_redis::streams::{
 use super::arguments::{self, look_up, unlimited_if_zero};
 use super::replies::StreamReply;
 use crate::commands::builtin::help;
-use crate::commands::context::Context;
+use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 
 /// How many entries each list of FULL has by default.
@@ -74,9 +74,9 @@ async fn groups(cx: &mut Context<'_>) -> Outcome {
     cx.reply.array(groups.len());
     for group in &groups {
         cx.reply.map(6);
-        field(cx.reply, "name").bulk(&group.name);
-        field(cx.reply, "consumers").count(group.consumer_count);
-        field(cx.reply, "pending").count(group.pending_count);
+        cx.reply.field("name").bulk(&group.name);
+        cx.reply.field("consumers").count(group.consumer_count);
+        cx.reply.field("pending").count(group.pending_count);
         write_progress(cx.reply, group);
     }
     Ok(())
@@ -89,10 +89,10 @@ async fn consumers(cx: &mut Context<'_>) -> Outcome {
     cx.reply.array(consumers.len());
     for consumer in &consumers {
         cx.reply.map(4);
-        field(cx.reply, "name").bulk(&consumer.name);
-        field(cx.reply, "pending").count(consumer.pending_count);
-        field(cx.reply, "idle").integer(since(consumer.seen_at));
-        field(cx.reply, "inactive").integer(consumer.active_at.map_or(-1, since));
+        cx.reply.field("name").bulk(&consumer.name);
+        cx.reply.field("pending").count(consumer.pending_count);
+        cx.reply.field("idle").integer(since(consumer.seen_at));
+        cx.reply.field("inactive").integer(consumer.active_at.map_or(-1, since));
     }
     Ok(())
 }
@@ -100,25 +100,25 @@ async fn consumers(cx: &mut Context<'_>) -> Outcome {
 fn write_stream(reply: &mut Reply, report: &StreamReport) {
     let info = &report.info;
     reply.map(if matches!(info.details, StreamDetails::Full { .. }) { 15 } else { 16 });
-    field(reply, "length").count(info.len);
-    field(reply, "radix-tree-keys").integer(info.nodes.cast_signed());
+    reply.field("length").count(info.len);
+    reply.field("radix-tree-keys").integer(info.nodes.cast_signed());
     // There is no radix tree. This is the least size that it could have.
-    field(reply, "radix-tree-nodes").integer(info.nodes.cast_signed().saturating_add(1));
-    field(reply, "last-generated-id").stream_id(info.last_id);
-    field(reply, "max-deleted-entry-id").stream_id(info.max_deleted_id);
-    field(reply, "entries-added").integer(info.entries_added.cast_signed());
-    field(reply, "recorded-first-entry-id").stream_id(info.first_id);
+    reply.field("radix-tree-nodes").integer(info.nodes.cast_signed().saturating_add(1));
+    reply.field("last-generated-id").stream_id(info.last_id);
+    reply.field("max-deleted-entry-id").stream_id(info.max_deleted_id);
+    reply.field("entries-added").integer(info.entries_added.cast_signed());
+    reply.field("recorded-first-entry-id").stream_id(info.first_id);
     write_producers(reply, &report.producers);
     match &info.details {
         StreamDetails::Brief { group_count, first_entry, last_entry } => {
-            field(reply, "groups").count(*group_count);
-            field(reply, "first-entry").stream_entry_or_null(first_entry.as_ref());
-            field(reply, "last-entry").stream_entry_or_null(last_entry.as_ref());
+            reply.field("groups").count(*group_count);
+            reply.field("first-entry").stream_entry_or_null(first_entry.as_ref());
+            reply.field("last-entry").stream_entry_or_null(last_entry.as_ref());
         }
         StreamDetails::Full { entries, groups } => {
-            field(reply, "entries").array(entries.len());
+            reply.field("entries").array(entries.len());
             entries.iter().for_each(|entry| reply.stream_entry_or_null(Some(entry)));
-            field(reply, "groups").array(groups.len());
+            reply.field("groups").array(groups.len());
             for (group, released) in groups.iter().zip(&report.released_counts) {
                 write_full_group(reply, group, *released);
             }
@@ -127,43 +127,43 @@ fn write_stream(reply: &mut Reply, report: &StreamReport) {
 }
 
 fn write_producers(reply: &mut Reply, info: &ProducerInfo) {
-    field(reply, "idmp-duration").integer(info.retention.duration_secs.cast_signed());
-    field(reply, "idmp-maxsize").integer(info.retention.messages_max.cast_signed());
-    field(reply, "pids-tracked").count(info.producers);
-    field(reply, "iids-tracked").count(info.messages);
-    field(reply, "iids-added").integer(info.added.cast_signed());
-    field(reply, "iids-duplicates").integer(info.duplicates.cast_signed());
+    reply.field("idmp-duration").integer(info.retention.duration_secs.cast_signed());
+    reply.field("idmp-maxsize").integer(info.retention.messages_max.cast_signed());
+    reply.field("pids-tracked").count(info.producers);
+    reply.field("iids-tracked").count(info.messages);
+    reply.field("iids-added").integer(info.added.cast_signed());
+    reply.field("iids-duplicates").integer(info.duplicates.cast_signed());
 }
 
 fn write_full_group(reply: &mut Reply, group: &GroupInfo, released_count: usize) {
     reply.map(8);
-    field(reply, "name").bulk(&group.name);
+    reply.field("name").bulk(&group.name);
     write_progress(reply, group);
-    field(reply, "pel-count").count(group.pending_count);
-    field(reply, "nacked-count").count(released_count);
-    field(reply, "pending").array(group.pending.len());
+    reply.field("pel-count").count(group.pending_count);
+    reply.field("nacked-count").count(released_count);
+    reply.field("pending").array(group.pending.len());
     group.pending.iter().for_each(|it| write_delivery(reply, it.delivery, Some(&*it.consumer)));
-    field(reply, "consumers").array(group.consumers.len());
+    reply.field("consumers").array(group.consumers.len());
     group.consumers.iter().for_each(|consumer| write_full_consumer(reply, consumer));
 }
 
 fn write_full_consumer(reply: &mut Reply, consumer: &ConsumerInfo) {
     reply.map(5);
-    field(reply, "name").bulk(&consumer.name);
-    field(reply, "seen-time").integer(consumer.seen_at.cast_signed());
-    field(reply, "active-time").integer(consumer.active_at.map_or(-1, u64::cast_signed));
-    field(reply, "pel-count").count(consumer.pending_count);
-    field(reply, "pending").array(consumer.pending.len());
+    reply.field("name").bulk(&consumer.name);
+    reply.field("seen-time").integer(consumer.seen_at.cast_signed());
+    reply.field("active-time").integer(consumer.active_at.map_or(-1, u64::cast_signed));
+    reply.field("pel-count").count(consumer.pending_count);
+    reply.field("pending").array(consumer.pending.len());
     consumer.pending.iter().for_each(|delivery| write_delivery(reply, *delivery, None));
 }
 
 fn write_progress(reply: &mut Reply, group: &GroupInfo) {
-    field(reply, "last-delivered-id").stream_id(group.last_id);
+    reply.field("last-delivered-id").stream_id(group.last_id);
     let entries_read = group.entries_read.map(u64::cast_signed);
     for (name, count) in [("entries-read", entries_read), ("lag", group.lag)] {
         match count {
-            Some(count) => field(reply, name).integer(count),
-            None => field(reply, name).null(),
+            Some(count) => reply.field(name).integer(count),
+            None => reply.field(name).null(),
         }
     }
 }
@@ -174,10 +174,4 @@ fn write_delivery(reply: &mut Reply, delivery: Delivery, consumer: Option<&[u8]>
     consumer.into_iter().for_each(|name| reply.bulk(name));
     reply.integer(delivery.delivered_at.cast_signed());
     reply.integer(delivery.count.cast_signed());
-}
-
-/// Writes a key of a map. Its value follows.
-fn field<'r>(reply: &'r mut Reply, name: &str) -> &'r mut Reply {
-    reply.bulk(name.as_bytes());
-    reply
 }
