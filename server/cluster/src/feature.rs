@@ -91,10 +91,7 @@ impl Feature for ClusterMode {
         let mut stage = lock(&self.stage);
         let Stage::Listening(preparation) = std::mem::take(&mut *stage) else { return Ok(None) };
         let (report, started) = oneshot::channel();
-        let services = Arc::new(ClusterServices {
-            core: Arc::clone(server),
-            cluster: Arc::clone(&self.cluster),
-        });
+        let services = ClusterServices::new(server, &self.cluster);
         let work = move |stop| agent::run(&services, &preparation, &stop, report);
         *stage = Stage::Running(server.pool.spawn_blocking(agent::LANE, work)?);
         drop(stage);

@@ -14,7 +14,7 @@ use ferrokit_server_core::system::pool::{Lane, Task};
 use ferrokit_server_federation::prefixes::Prefixes;
 use ferrokit_server_replication::state::Replication;
 
-use crate::delivery::{self, PipelineServices};
+use crate::delivery::{self, Delivery, PipelineServices};
 use crate::pipelines::{self, Pipelines};
 use crate::{cdc, commands};
 
@@ -54,27 +54,12 @@ impl Feature for Feeds {
     }
 }
 
-struct Delivery {
-    pipelines: Arc<Pipelines>,
-    replication: Arc<Replication>,
-    cluster: Option<Arc<Clustering>>,
-    prefixes: Arc<Prefixes>,
-}
-
 #[async_trait(?Send)]
 impl Feature for Delivery {
     fn job(self: Arc<Self>, server: &Arc<Services>) -> Result<Option<Task>> {
-        let services = Arc::new(PipelineServices {
-            core: Arc::clone(server),
-            pipelines: Arc::clone(&self.pipelines),
-            replication: Arc::clone(&self.replication),
-            cluster: self.cluster.clone(),
-            prefixes: Arc::clone(&self.prefixes),
-        });
-        server
-            .pool
-            .spawn(Lane::UPKEEP, async move |stop| delivery::supervise(services, stop).await)
-            .map(Some)
+        let services = PipelineServices::new(server, &self);
+        let work = async move |stop| delivery::supervise(services, stop).await;
+        server.pool.spawn(Lane::UPKEEP, work).map(Some)
     }
 
     fn section(&self) -> Option<(&'static str, Shown)> {

@@ -53,7 +53,7 @@ async fn change(
     change: impl FnOnce(&mut Holdings),
 ) -> Result<Holdings> {
     let store = services.store();
-    let _turn = services.cluster.holdings_turn.lock().await;
+    let _turn = services.state.holdings_turn.lock().await;
     let stored = holdings_of(store).await?;
     let mut record = stored.clone().unwrap_or_default();
     if stored.is_none() && has_keys(store, SlotSet::all()).await? {
@@ -67,7 +67,7 @@ async fn change(
 }
 
 pub(super) async fn note_owned(services: &ClusterServices, slots: &SlotSet) -> Result<SlotSet> {
-    let term = services.cluster.gate.view().shard().map_or(0, |shard| shard.term);
+    let term = services.state.gate.view().shard().map_or(0, |shard| shard.term);
     let own = |record: &mut Holdings| {
         record.own(slots, services.host.env.random.next_u64());
         record.written_in_term = term;
@@ -96,7 +96,7 @@ pub(super) async fn measure(
     precision: Precision,
 ) -> Result<Volume> {
     let store = services.store();
-    services.cluster.keys.list(store, slots.clone()).await?.measure(store, precision).await
+    services.state.keys.list(store, slots.clone()).await?.measure(store, precision).await
 }
 
 /// The slots that the store has owned last. A store with other keys, or of no cluster, claims all.
@@ -116,7 +116,7 @@ pub(super) async fn purge(services: &ClusterServices, slots: &SlotSet) -> Result
     if !litter.is_empty() {
         store.remove_beside_moved(&selection(&litter)).await.map_err(error_of)?;
     }
-    remove_keys(services, services.cluster.keys.list(store, litter.clone()).await?).await?;
+    remove_keys(services, services.state.keys.list(store, litter.clone()).await?).await?;
     tenants::purge_all(services, &litter).await.map_err(error_of)?;
     change(services, |record| record.release(slots)).await.map(drop)
 }
@@ -141,11 +141,11 @@ pub(super) async fn depart(
 ) -> Result<Box<dyn Departure>> {
     tenants::check_no_import(services)?;
     let store = services.store();
-    let view = services.cluster.gate.view();
+    let view = services.state.gate.view();
     let copies = view.shard().map_or(1, |shard| view.map.size_of(shard));
     change(services, |record| record.copies = copies).await?;
     let mut export = Export::begin(store, selection(slots)).await.map_err(error_of)?;
-    if let Some(keys) = services.cluster.keys.noted(store, slots).await? {
+    if let Some(keys) = services.state.keys.noted(store, slots).await? {
         export.skip_sweep(keys);
     }
     export.include_tenants(store).await.map_err(error_of)?;
@@ -172,8 +172,7 @@ pub(super) async fn arrive(
     change(services, |record| record.hold(slots)).await?;
     let mut import = Import::begin(store, selection(slots));
     import.await_feeds(store).await.map_err(error_of)?;
-    let is_first =
-        services.cluster.gate.view().shard().is_none_or(|shard| shard.slots().is_empty());
+    let is_first = services.state.gate.view().shard().is_none_or(|shard| shard.slots().is_empty());
     if is_first {
         import.take_records(store, &mut Tally::default()).await.map_err(error_of)?;
     }
@@ -181,7 +180,7 @@ pub(super) async fn arrive(
         services: Arc::clone(services),
         import,
         tenants: ArrivingTenants::new(services, slots, is_first),
-        may_enter_region: (slots & &services.cluster.gate.view().map.assigned()).is_empty(),
+        may_enter_region: (slots & &services.state.gate.view().map.assigned()).is_empty(),
         unsynced_bytes: 0,
         syncing: JoinSet::new(),
     }))
@@ -210,7 +209,7 @@ impl Departing {
             // A successor without these entries would lack changes that the new owner has.
             let engine = store.own_engine();
             let offset = changes_of(store)?.position().0;
-            let replicated = self.services.cluster.replication.replicas.reached_by(None, offset);
+            let replicated = self.services.state.replication.replicas.reached_by(None, offset);
             tokio::join!(engine.sync(engine.capabilities().strongest_durability), replicated).0?;
         }
         Ok(chunk)

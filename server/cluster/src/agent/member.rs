@@ -45,7 +45,7 @@ impl Member {
     }
 
     fn seat(&self, term: u64) -> Seat {
-        let view = self.services.cluster.gate.view();
+        let view = self.services.state.gate.view();
         Seat { cluster: view.cluster.clone(), term, node: view.node }
     }
 
@@ -96,7 +96,7 @@ impl Data for Member {
     }
 
     async fn assume(&self, duty: Duty) {
-        let replication = &self.services.cluster.replication;
+        let replication = &self.services.state.replication;
         match duty {
             Duty::Lead { term, .. } => replication.replicas.set_seat(Some(self.seat(term))),
             Duty::Follow { .. } => replication.replicas.set_seat(None),
@@ -127,7 +127,7 @@ impl Data for Member {
     }
 
     fn followers(&self) -> Vec<Follower> {
-        let replicas = &self.services.cluster.replication.replicas;
+        let replicas = &self.services.state.replication.replicas;
         let follower = |replica: &Arc<Replica>| {
             let node = replicas.node_of(replica)?;
             Some(Follower {
@@ -140,11 +140,11 @@ impl Data for Member {
     }
 
     fn require(&self, replicas: Vec<NodeId>) {
-        self.services.cluster.replication.replicas.require(replicas);
+        self.services.state.replication.replicas.require(replicas);
     }
 
     async fn replicated(&self, to: Option<NodeId>) {
-        self.services.cluster.replication.replicas.reached_by(to, self.offset()).await;
+        self.services.state.replication.replicas.reached_by(to, self.offset()).await;
     }
 
     async fn note_owned(&self, slots: &SlotSet) -> Result<SlotSet> {

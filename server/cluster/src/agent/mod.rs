@@ -19,13 +19,12 @@ mod terms;
 pub use tenants::tenant_chunk;
 
 use std::net::TcpListener;
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ferrokit_cluster::{Incoming, PeerTls, Security, Tcp};
 use ferrokit_engine::{Error, KvEngine, Result};
-use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::commands::{Services, ServicesWith};
 use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::network::{listening, tls};
 use ferrokit_server_core::system::pool::{self, Lane, Stop};
@@ -160,7 +159,7 @@ fn open_agent(
     engine: &Arc<dyn KvEngine>,
     bulk_runtime: Handle,
 ) -> Result<Arc<Agent>> {
-    let cluster = &services.cluster;
+    let cluster = &services.state;
     let config = Config {
         host: services.host.clone(),
         engine: Arc::clone(engine),
@@ -226,12 +225,12 @@ async fn report_start(agent: &Agent, started: &mut Option<oneshot::Sender<Result
 
 /// Ends the subscriptions to shard channels whose slots belong to other shards, and their statistics.
 async fn close_moved_channels(services: &ClusterServices) {
-    let mut views = services.cluster.gate.subscribe();
+    let mut views = services.state.gate.subscribe();
     let mut foreign = views.borrow().foreign.clone();
     while views.changed().await.is_ok() {
         let before = std::mem::replace(&mut foreign, views.borrow_and_update().foreign.clone());
         if !(&foreign - &before).is_empty() {
-            services.cluster.usage.reset(&foreign);
+            services.state.usage.reset(&foreign);
             let awake = services.awake_tenants.all();
             for services in awake.iter().chain([&services.core]) {
                 services
@@ -243,19 +242,7 @@ async fn close_moved_channels(services: &ClusterServices) {
     }
 }
 
-/// The services of the default tenant, with the state of cluster mode.
-pub(crate) struct ClusterServices {
-    pub core: Arc<Services>,
-    pub cluster: Arc<Clustering>,
-}
-
-impl Deref for ClusterServices {
-    type Target = Arc<Services>;
-
-    fn deref(&self) -> &Arc<Services> {
-        &self.core
-    }
-}
+pub(crate) type ClusterServices = ServicesWith<Clustering>;
 
 /// The sockets for the other servers of a cluster. Beside a free port they take a free one too.
 fn listen_for_peers(settings: &Settings, has_free_port: bool) -> Result<Vec<TcpListener>> {

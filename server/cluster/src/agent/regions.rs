@@ -33,6 +33,6 @@ pub(super) fn admit_plain(services: &ClusterServices) -> Result<()> {
 }
 
 fn region_of(services: &ClusterServices) -> Result<Option<Arc<OpenRegion>>> {
-    services.cluster.regions.check_failure().map_err(error_of)?;
-    Ok(services.cluster.regions.open.load_full())
+    services.state.regions.check_failure().map_err(error_of)?;
+    Ok(services.state.regions.open.load_full())
 }

@@ -17,10 +17,10 @@ const END_OF_TERM: u64 = u64::MAX;
 pub(super) async fn begin(services: &ClusterServices, shard: u64, term: u64) -> Result<()> {
     let store = services.store();
     let record = TermRecord {
-        cluster: services.cluster.gate.view().cluster.clone(),
+        cluster: services.state.gate.view().cluster.clone(),
         shard,
         term,
-        stream: services.cluster.replication.stream.status().own.id.to_string(),
+        stream: services.state.replication.stream.status().own.id.to_string(),
         history: changes_of(store)?.history().map_or(0, |history| history.id),
     };
     store.committed(store.set_term_record(&encode(&record)).await?).await?;
@@ -31,10 +31,10 @@ pub(super) async fn begin(services: &ClusterServices, shard: u64, term: u64) -> 
 /// `is_intact` tells whether the store has begun this run with all awaited writes.
 pub(super) async fn progress(services: &ClusterServices, is_intact: bool) -> Result<Progress> {
     let store = services.store();
-    let replication = &services.cluster.replication;
+    let replication = &services.state.replication;
     let record = store.term_record().await?;
     let record: Option<TermRecord> = record.map(|bytes| decode(bytes.into())).transpose()?;
-    let view = services.cluster.gate.view();
+    let view = services.state.gate.view();
     if replication.role.is_loading() || record.as_ref().is_some_and(|it| it.cluster != view.cluster)
     {
         return Ok(Progress::default());
@@ -88,7 +88,7 @@ fn is_in_term(record: &TermRecord, position: records::Position) -> bool {
 
 /// How much of a term a store has that was last a primary. Its log may have grown since a fork.
 fn offset_of_primary(services: &ClusterServices, record: &TermRecord) -> u64 {
-    let promotion = services.cluster.replication.stream.status().own.promotion;
+    let promotion = services.state.replication.stream.status().own.promotion;
     let is_of_former_primary = |left_at: records::Position| {
         left_at.history == record.history && left_at.stream.to_string() == record.stream
     };

@@ -68,6 +68,6 @@ pub use dispatch::Caller;
 pub(crate) use registry::{Lookup, NotFound};
 pub(crate) use run::Run;
 pub use scratch::Scratch;
-pub use services::Services;
+pub use services::{Services, ServicesWith};
 pub use session::Session;
 pub use sharing::{Sharing, may_combine, reads_collection, target_of};

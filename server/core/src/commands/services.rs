@@ -228,3 +228,23 @@ impl Services {
         self.clients.key_events.refresh_interest(&self.settings, self.store());
     }
 }
+
+/// The services of the default tenant with the state of a feature, for the tasks of that feature.
+pub struct ServicesWith<S> {
+    pub core: Arc<Services>,
+    pub state: Arc<S>,
+}
+
+impl<S> ServicesWith<S> {
+    pub fn new(server: &Arc<Services>, state: &Arc<S>) -> Arc<Self> {
+        Arc::new(Self { core: Arc::clone(server), state: Arc::clone(state) })
+    }
+}
+
+impl<S> Deref for ServicesWith<S> {
+    type Target = Arc<Services>;
+
+    fn deref(&self) -> &Arc<Services> {
+        &self.core
+    }
+}

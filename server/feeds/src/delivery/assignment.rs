@@ -96,7 +96,7 @@ impl Assignment {
         let user = services.access.users.get(&definition.user).ok_or_else(|| {
             Failure::other(&format!("the user '{}' does not exist", shown(&definition.user)))
         })?;
-        let rules = services.prefixes.rules(services);
+        let rules = services.state.prefixes.rules(services);
         let mut keys = definition.targets().map(|target| &target.key).chain([&self.source]);
         if let Some(key) = keys.find(|key| rules.upstream_of(key).is_some()) {
             return Err(Failure::other(&format!("the key '{}' lies on an upstream", shown(key))));
@@ -115,10 +115,11 @@ impl Assignment {
         if definition.replicas == 0 {
             return Ok(());
         }
-        let command_ends = services.replication.command_streams.ends();
+        let command_ends = services.state.replication.command_streams.ends();
         let replicas = definition.replicas as usize;
         let quorum = Quorum { replicas, offset, command_ends, is_synced: false };
-        let reached = timeout(REPLICAS_TIME_MAX, services.replication.replicas.reached(quorum));
+        let reached =
+            timeout(REPLICAS_TIME_MAX, services.state.replication.replicas.reached(quorum));
         reached.await.map_err(|_| Failure::other("too few replicas have the entries"))
     }
 
@@ -138,7 +139,7 @@ impl Assignment {
         let group = &definition.group();
         // As for a command, a move of the slot waits until the pass is given back.
         let passage =
-            services.cluster.as_ref().map(|cluster| (&cluster.gate, cluster.gate.pass(0)));
+            services.state.cluster.as_ref().map(|cluster| (&cluster.gate, cluster.gate.pass(0)));
         let mut writes: Vec<_> = step.writes(definition).collect();
         writes.retain(|(target, _)| !self.is_remote(&target.key));
         let keys = writes.iter().map(|(target, _)| &target.key).chain([source]);
@@ -153,11 +154,11 @@ impl Assignment {
             return Ok(Ending::Held);
         }
         let backlog = inside.stream_backlog(source, group, BatchLimits::default()).await?;
-        let catalog = services.pipelines.catalog(inside).await?;
+        let catalog = services.state.pipelines.catalog(inside).await?;
         if backlog.map(|it| it.position) != step.from || !self.is_current_in(&catalog) {
             return Ok(Ending::Outdated);
         }
-        let rules = services.prefixes.rules(services);
+        let rules = services.state.prefixes.rules(services);
         let mut limited = Limited::new(&rules);
         for (target, entries) in writes {
             limited.add(inside, &target.key).await?;

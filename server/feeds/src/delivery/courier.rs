@@ -52,7 +52,12 @@ impl<'c> Courier<'c> {
             retries: Retries::new(&assignment.definition),
             transformer: None,
             sink: None,
-            remote: assignment.services.cluster.as_ref().map(|it| Remote::new(assignment, it)),
+            remote: assignment
+                .services
+                .state
+                .cluster
+                .as_ref()
+                .map(|it| Remote::new(assignment, it)),
         }
     }
 
@@ -244,7 +249,8 @@ impl<'c> Courier<'c> {
         if sink.is_some() || !remote_writes.is_empty() {
             assignment.secure_source().await?;
         }
-        let catalog = services.pipelines.catalog(&mut assignment.db(&mut Tally::default())).await?;
+        let catalog =
+            services.state.pipelines.catalog(&mut assignment.db(&mut Tally::default())).await?;
         if !assignment.is_current_in(&catalog) {
             return Ok(Some(Ending::Outdated));
         }
@@ -270,8 +276,11 @@ impl<'c> Courier<'c> {
             Some(sink) => sink,
             absent => {
                 let undeclared = || format!("pipeline-sinks declares no sink '{name}'");
-                let declaration =
-                    services.pipelines.sink(name).ok_or_else(|| Failure::other(&undeclared()))?;
+                let declaration = services
+                    .state
+                    .pipelines
+                    .sink(name)
+                    .ok_or_else(|| Failure::other(&undeclared()))?;
                 absent.insert(declaration.open().map_err(|it| Failure::other(&it.to_string()))?)
             }
         };

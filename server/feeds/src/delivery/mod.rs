@@ -22,11 +22,10 @@ mod step;
 mod supervisor;
 mod transformer;
 
-use std::ops::Deref;
 use std::sync::Arc;
 
 use ferrokit_server_cluster::state::Clustering;
-use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::commands::ServicesWith;
 use ferrokit_server_federation::prefixes::Prefixes;
 use ferrokit_server_replication::state::Replication;
 
@@ -34,19 +33,12 @@ use crate::pipelines::Pipelines;
 
 pub(crate) use supervisor::supervise;
 
-/// The services of the default tenant, with the features that a delivery meets.
-pub(crate) struct PipelineServices {
-    pub(crate) core: Arc<Services>,
+pub(crate) type PipelineServices = ServicesWith<Delivery>;
+
+/// The pipelines, with the features that a delivery meets.
+pub(crate) struct Delivery {
     pub(crate) pipelines: Arc<Pipelines>,
     pub(crate) replication: Arc<Replication>,
     pub(crate) cluster: Option<Arc<Clustering>>,
     pub(crate) prefixes: Arc<Prefixes>,
-}
-
-impl Deref for PipelineServices {
-    type Target = Arc<Services>;
-
-    fn deref(&self) -> &Arc<Services> {
-        &self.core
-    }
 }

@@ -72,8 +72,8 @@ impl Supervisor {
         let services = Arc::clone(&self.services);
         let mut tally = Tally::default();
         let mut db = services.store().db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally);
-        let catalog = services.pipelines.catalog(&mut db).await?;
-        services.pipelines.retain_statuses(|name| catalog.get(name.as_bytes()).is_some());
+        let catalog = services.state.pipelines.catalog(&mut db).await?;
+        services.state.pipelines.retain_statuses(|name| catalog.get(name.as_bytes()).is_some());
         // The job is also woken for other modules, so a server without pipelines reads nothing.
         let has_any = catalog.count() > 0;
         let feeds = if has_any { services.store().feeds().await? } else { Vec::new() };
@@ -99,8 +99,8 @@ impl Supervisor {
     }
 
     fn served_sources(&self, feeds: &[Feed], definition: &Definition) -> Vec<Vec<u8>> {
-        let replication = &self.services.replication;
-        let cluster = &self.services.cluster;
+        let replication = &self.services.state.replication;
+        let cluster = &self.services.state.cluster;
         if replication.role.is_replica() {
             return Vec::new();
         }
@@ -114,7 +114,7 @@ impl Supervisor {
         let services = Arc::clone(&self.services);
         let assigned = Arc::clone(definition);
         let source = place.1.clone();
-        let status = services.pipelines.status(&definition.name);
+        let status = services.state.pipelines.status(&definition.name);
         let work = async move |stop| {
             courier::run(&Assignment { services, definition: assigned, source, status, stop }).await
         };
@@ -124,7 +124,7 @@ impl Supervisor {
                 self.couriers.insert(place, Running { definition, task });
             }
             Err(error) => {
-                let status = self.services.pipelines.status(&definition.name);
+                let status = self.services.state.pipelines.status(&definition.name);
                 status.set_error(&place.1, Some(format!("it cannot start: {error}")));
             }
         }
@@ -148,7 +148,7 @@ impl Supervisor {
                 // The pipeline reports a source that cannot be read.
                 lag += backlog.ok().flatten().map_or(0, |backlog| backlog.len as u64);
             }
-            let status = self.services.pipelines.status(&definition.name);
+            let status = self.services.state.pipelines.status(&definition.name);
             status.lag.set(lag);
             status.paused.set(definition.is_paused.into());
         }

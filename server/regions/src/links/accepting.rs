@@ -23,8 +23,8 @@ const LINGER_TIME: Duration = Duration::from_secs(1);
 /// Gives the connection to the thread of the region. A replica only names its primary.
 pub(crate) async fn accept(services: &RegionServices, arrival: Arrival) {
     arrival.client.add_flags(ClientFlags::NO_EVICT);
-    services.regions.note_own_end(&arrival.client.local);
-    if let Some(open) = services.regions.open.load_full() {
+    services.state.note_own_end(&arrival.client.local);
+    if let Some(open) = services.state.open.load_full() {
         if let Err(error) = open.arrivals.try_send(arrival) {
             tracing::warn!(%error, "the link of another region is not served");
         }

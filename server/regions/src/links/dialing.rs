@@ -23,7 +23,7 @@ pub(super) async fn dial(services: &RegionServices, address: &str) -> Result<Box
     let target = parse_address(address.as_bytes()).ok_or(Error::other("that is no address"))?;
     let socket = TcpStream::connect((target.host.as_str(), target.port)).await?;
     socket.set_nodelay(true)?;
-    services.regions.note_own_end(&Address::Tcp(socket.local_addr()?));
+    services.state.note_own_end(&Address::Tcp(socket.local_addr()?));
     let stream: Box<dyn Stream> = match settings.region_tls.get() {
         true => Box::new(tls::connect_over(socket, settings, &target.host).await?),
         false => Box::new(socket),

@@ -14,14 +14,13 @@ mod site;
 
 pub(crate) use accepting::accept;
 
-use std::ops::Deref;
 use std::sync::Arc;
 
 use ferrokit_engine::block_on;
 use ferrokit_engine::{Error, ErrorKind, KeyspaceId, Result};
 use ferrokit_redis::{ClientId, Refusal, Store, Tally};
 use ferrokit_regions::{Options, Region, check_shareable};
-use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::commands::ServicesWith;
 use ferrokit_server_core::commands::session::Arrival;
 use ferrokit_server_core::system::lock;
 use ferrokit_server_core::system::pool::{Lane, Stop};
@@ -78,7 +77,7 @@ pub(crate) fn start(services: &Arc<RegionServices>) -> Result<()> {
 pub(crate) fn keep_open(services: &Arc<RegionServices>, renewal: Option<Renewal>) -> bool {
     let renewed = renewal.map_or(Ok(()), |renewal| renew(services, renewal));
     let failure = renewed.and_then(|()| open(services)).err().map(|error| error.to_string());
-    if services.regions.set_failure(failure.clone())
+    if services.state.set_failure(failure.clone())
         && let Some(error) = &failure
     {
         tracing::error!(error, "the region is not open");
@@ -88,7 +87,7 @@ pub(crate) fn keep_open(services: &Arc<RegionServices>, renewal: Option<Renewal>
 
 /// Closes the region of a primary whose clients are gone, or wait.
 pub(crate) fn end(services: &RegionServices) {
-    close(&services.regions);
+    close(&services.state);
     let store = services.store();
     // The replicator and the store keep each other alive.
     if store.has_shared_keys()
@@ -102,8 +101,8 @@ pub(crate) fn end(services: &RegionServices) {
 fn open(services: &Arc<RegionServices>) -> Result<()> {
     let host = &services.host;
     let settings = &services.settings;
-    let regions = &services.regions;
-    let replication = &services.regions.replication;
+    let regions = &services.state;
+    let replication = &services.state.replication;
     let store = services.store();
     let mut task = lock(&regions.task);
     let takes_writes =
@@ -145,7 +144,7 @@ async fn open_unless_stopped(
     let opening = Box::pin(Region::open(services.persistence.shared_store(), options, site));
     tokio::select! {
         region = opening => region.map(Some).map_err(error_of),
-        () = services.regions.replication.role.stopped() => Ok(None),
+        () = services.state.replication.role.stopped() => Ok(None),
     }
 }
 
@@ -205,22 +204,4 @@ pub(crate) fn close(regions: &Regions) {
     tracing::info!(region = open.name, "the region is closed");
 }
 
-/// The services of the default tenant, with the state of its region.
-pub(crate) struct RegionServices {
-    pub core: Arc<Services>,
-    pub regions: Arc<Regions>,
-}
-
-impl Deref for RegionServices {
-    type Target = Arc<Services>;
-
-    fn deref(&self) -> &Arc<Services> {
-        &self.core
-    }
-}
-
-impl RegionServices {
-    pub(crate) fn new(server: &Arc<Services>, regions: &Arc<Regions>) -> Arc<Self> {
-        Arc::new(Self { core: Arc::clone(server), regions: Arc::clone(regions) })
-    }
-}
+pub(crate) type RegionServices = ServicesWith<Regions>;

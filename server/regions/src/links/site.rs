@@ -35,9 +35,9 @@ impl Drop for Batch {
 }
 
 pub(super) fn servers(services: &RegionServices) -> Servers {
-    match &services.regions.gate {
+    match &services.state.gate {
         Some(gate) => addresses::of_cluster(&services.settings, &gate.view()),
-        None => services.regions.servers(&services.settings),
+        None => services.state.servers(&services.settings),
     }
 }
 
@@ -49,11 +49,11 @@ impl OwnSite {
         let now = services.monotonic();
         let pause = &services.clients.pause;
         if pause.may_be_on() && pause.check(now).is_some()
-            || services.regions.replication.role.is_replica()
+            || services.state.replication.role.is_replica()
         {
             return Ok(None);
         }
-        let gate = services.regions.gate.as_ref();
+        let gate = services.state.gate.as_ref();
         let pass = gate.map(|gate| gate.pass(0));
         match gate.zip(pass.as_ref()).map(|(gate, pass)| gate.route_any(pass, now)) {
             None | Some(Route::Here) => {}
@@ -76,13 +76,13 @@ impl OwnSite {
 
     async fn replicated(&self) {
         let Ok(offset) = changes_of(self.0.store()).map(|it| it.position().0) else { return };
-        let reached = || self.0.regions.replication.replicas.reached_by_online(offset, SILENCE_MAX);
+        let reached = || self.0.state.replication.replicas.reached_by_online(offset, SILENCE_MAX);
         while timeout(RECHECK_PERIOD, reached()).await.is_err() {}
     }
 
     /// Fails if another server may have taken over since `tenure`.
     async fn confirm(&self, tenure: Option<u64>) -> Result<()> {
-        let Some((gate, tenure)) = self.0.regions.gate.as_ref().zip(tenure) else { return Ok(()) };
+        let Some((gate, tenure)) = self.0.state.gate.as_ref().zip(tenure) else { return Ok(()) };
         loop {
             match gate.confirms(tenure, self.0.monotonic()) {
                 Some(true) => return Ok(()),
@@ -107,7 +107,7 @@ impl Site for OwnSite {
     }
 
     fn slots(&self) -> Slots {
-        let Some(gate) = &self.0.regions.gate else { return Slots::all() };
+        let Some(gate) = &self.0.state.gate else { return Slots::all() };
         let view = gate.view();
         let led = view.map.shard_led_by(view.node);
         led.map(|shard| Slots::from_ranges(&shard.slots().ranges())).unwrap_or_default()
@@ -137,7 +137,7 @@ impl Site for OwnSite {
     }
 
     async fn secured(&self) -> Result<()> {
-        let tenure = self.0.regions.gate.as_ref().map(|gate| gate.view().tenure());
+        let tenure = self.0.state.gate.as_ref().map(|gate| gate.view().tenure());
         tokio::join!(self.sync(), self.replicated()).0?;
         self.confirm(tenure).await
     }

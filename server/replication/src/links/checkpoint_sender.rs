@@ -32,7 +32,7 @@ pub(super) async fn send(
     let feed = changes.subscribe_deltas(None).await?;
     outlet.replica.sent_offset.store(feed.position().0, Ordering::Relaxed);
     tracing::info!(replica = %outlet.replica.client.peer, "a replica gets a checkpoint");
-    services.replication.counts.full_syncs.fetch_add(1, Ordering::Relaxed);
+    services.state.counts.full_syncs.fetch_add(1, Ordering::Relaxed);
     let history = changes.history().map_or(0, |history| history.id);
     outlet.send(FromPrimary::Checkpoint { history }).await?;
     let (sender, mut parts) = mpsc::channel(2);

@@ -30,7 +30,7 @@ const CATCH_UP_POLL_TIME: Duration = Duration::from_millis(2);
 /// Runs until the server stops. The engine must be open.
 pub(crate) fn run(services: &Arc<ReplicationServices>, mut hold: Option<LogHold>) {
     let _applier = Applier::begin();
-    let role = &services.replication.role;
+    let role = &services.state.role;
     while !role.is_stopping() {
         let order = role.order();
         let hold = hold.take().filter(|_| order.primary.is_some());
@@ -46,22 +46,21 @@ pub(crate) fn run(services: &Arc<ReplicationServices>, mut hold: Option<LogHold>
 
 fn stand_by(services: &ReplicationServices, order: &Order) {
     services.host.wait(promotion::stop_writes(services));
-    services.replication.role.note_fulfilled(order);
-    services.replication.role.wait_for_next(order, Duration::MAX);
+    services.state.role.note_fulfilled(order);
+    services.state.role.wait_for_next(order, Duration::MAX);
 }
 
 fn lead(services: &Arc<ReplicationServices>, order: &Order) {
-    let role = &services.replication.role;
+    let role = &services.state.role;
     match services.host.wait(promotion::promote(services)) {
         Ok(()) => {
             let keep_open = |renewal| {
-                services.replication.hooks.region().is_none_or(|it| it.keep_open(services, renewal))
+                services.state.hooks.region().is_none_or(|it| it.keep_open(services, renewal))
             };
             let mut is_open = keep_open(order.renewal);
             role.note_fulfilled(order);
             while !role.is_outdated(order) && !role.is_stopping() {
-                if let Err(error) = services.host.wait(services.replication.tick(services.store()))
-                {
+                if let Err(error) = services.host.wait(services.state.tick(services.store())) {
                     tracing::debug!(%error, "the lineage gets its tick later");
                 }
                 role.wait_for_next(order, TICK_TIME);
@@ -79,8 +78,8 @@ fn lead(services: &Arc<ReplicationServices>, order: &Order) {
 
 /// The first half of a failover: waits until a replica has every change, and then follows it.
 fn hand_over(services: &ReplicationServices, order: &Order, failover: &Failover) {
-    let is_region = services.replication.hooks.leads_region();
-    let replication = &services.replication;
+    let is_region = services.state.hooks.leads_region();
+    let replication = &services.state;
     services.host.wait(promotion::stop_writes(services));
     let offset = replication.stream.offset(services.store());
     let ends = replication.command_streams.ask_for_acks();
@@ -133,7 +132,7 @@ fn follow(
     primary: &Primary,
     mut hold: Option<LogHold>,
 ) {
-    let role = &services.replication.role;
+    let role = &services.state.role;
     services.host.wait(promotion::demote(services));
     let mut pause = RETRY_AFTER_MIN;
     while !role.is_outdated(order) {
@@ -157,7 +156,7 @@ fn follow(
         if fault.is_final {
             tracing::error!(%primary, "replication has stopped until the next REPLICAOF");
             // Sentinel is told at once, even if the record cannot be written.
-            _ = services.host.wait(services.replication.end_contact(services.store()));
+            _ = services.host.wait(services.state.end_contact(services.store()));
             return role.wait_for_next(order, Duration::MAX);
         }
         if fault.lacks_room && phase == Phase::Sync && !role.is_loading() {
@@ -174,7 +173,7 @@ fn follow(
 
 /// Another attempt with the same room would only fill the device again.
 fn wait_for_room(services: &ReplicationServices, order: &Order, free_before: u64) {
-    let role = &services.replication.role;
+    let role = &services.state.role;
     let deadline = services.monotonic() + RETRY_WITHOUT_ROOM_AFTER;
     let promising = free_before.saturating_add(free_before / 4 + (1 << 20));
     while !role.is_outdated(order)
@@ -204,12 +203,12 @@ fn attempt(
     if let Some(Failover { progress: Some(progress), .. }) = order.failover {
         own.progress = Some(progress);
     }
-    services.replication.role.change_link(order, |link| link.phase = Phase::Connecting);
+    services.state.role.change_link(order, |link| link.phase = Phase::Connecting);
     let mut link = Link::connect(services, order, primary)?;
     match handshake::shake(&mut link, &own)? {
         Answer::Ferrokit { round_trip } => from_ferrokit::follow(link, &own, round_trip, hold),
         Answer::Redis(start) => {
-            match services.replication.hooks.region().and_then(|region| region.name(services)) {
+            match services.state.hooks.region().and_then(|region| region.name(services)) {
                 Some(name) => Err(Fault::lasting(format!(
                     "a server of the region '{name}' cannot follow Redis or Valkey"
                 ))),

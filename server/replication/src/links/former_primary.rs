@@ -18,7 +18,7 @@ pub(super) async fn position(
     order: &Order,
     theirs: OwnStream,
 ) -> Result<Option<Position>> {
-    let stream = &services.replication.stream;
+    let stream = &services.state.stream;
     let store = services.store();
     let status = stream.status();
     let (Some(_), Ok(changes)) = (status.kept_from, changes_of(store)) else {

@@ -99,7 +99,7 @@ fn examine(
     identity: &Identity<'_>,
 ) -> Result<Approval> {
     let Link { services, order, .. } = channel.link;
-    let role = &services.replication.role;
+    let role = &services.state.role;
     let credentials = identity.credentials.as_deref();
     if !order.is_starting {
         role.note_fulfilled(order);
@@ -154,7 +154,7 @@ impl<'f, 'l> Follower<'f, 'l> {
             store,
             channel,
             position,
-            root_offset: services.replication.role.link().offset,
+            root_offset: services.state.role.link().offset,
             ticket: CommitTicket::NONE,
             acked: Ack::default(),
             wants_sync: false,
@@ -163,7 +163,7 @@ impl<'f, 'l> Follower<'f, 'l> {
 
     fn run(&mut self) -> Result<Infallible> {
         let host = &self.services.host;
-        let replication = &self.services.replication;
+        let replication = &self.services.state;
         loop {
             // This wait also covers all writes before it.
             host.wait(replication.note_contact(self.store, None))?;
@@ -202,11 +202,11 @@ impl<'f, 'l> Follower<'f, 'l> {
         self.position = position;
         // Offsets of another stream say nothing about this one.
         self.acked = Ack::default();
-        services.replication.stream.continue_tail(position);
+        services.state.stream.continue_tail(position);
         let root_offset = self.root_offset;
         self.store_progress(Progress::Ferrokit { position, root_offset, upstream: None })?;
         services
-            .replication
+            .state
             .role
             .change_link(self.channel.link.order, |link| link.stream = Some(position.stream));
         Ok(())
@@ -297,7 +297,7 @@ impl<'f, 'l> Follower<'f, 'l> {
             FromPrimary::Continue(position) => self.continue_at(position)?,
             FromPrimary::Publication { tenant, is_sharded, channel, text } => {
                 let kind = if is_sharded { Kind::ShardChannel } else { Kind::Channel };
-                self.services.replication.replicas.publish(tenant, kind, channel, text);
+                self.services.state.replicas.publish(tenant, kind, channel, text);
                 self.services.deliver(tenant, kind, channel, text);
             }
             FromPrimary::Heartbeat { wants_sync } => self.wants_sync |= wants_sync,
@@ -324,8 +324,7 @@ impl<'f, 'l> Follower<'f, 'l> {
             });
             progress.unwrap_or(Progress::Unknown).encode()
         };
-        let is_served =
-            std::ptr::eq(store, services.store()) && !services.replication.role.is_loading();
+        let is_served = std::ptr::eq(store, services.store()) && !services.state.role.is_loading();
         let applied = match is_served {
             true => services.host.wait(tenants::apply_batches(services, batches, &record)),
             false => services.host.wait(store.apply_batches(batches, &record)),
@@ -336,7 +335,7 @@ impl<'f, 'l> Follower<'f, 'l> {
         }
         let applied = match applied {
             Err(Refusal::Engine(error)) if error.kind() == ErrorKind::NotFound => {
-                services.replication.counts.divergences.fetch_add(1, Ordering::Relaxed);
+                services.state.counts.divergences.fetch_add(1, Ordering::Relaxed);
                 tracing::error!(%error, "the data differ from the primary's: a full sync follows");
                 self.store_progress(Progress::Unknown)?;
                 return Err(Fault::passing("the data differ from the primary's"));
@@ -357,11 +356,8 @@ impl<'f, 'l> Follower<'f, 'l> {
         self.position.offset = applied.position.map_or(before.offset, |next| next.0);
         let root_offset = root_offset.unwrap_or(self.position.offset);
         self.root_offset = root_offset;
-        services.replication.stream.extend_tail(batches, self.position.offset);
-        services
-            .replication
-            .role
-            .change_link(self.channel.link.order, |link| link.offset = root_offset);
+        services.state.stream.extend_tail(batches, self.position.offset);
+        services.state.role.change_link(self.channel.link.order, |link| link.offset = root_offset);
         Ok(())
     }
 

@@ -40,7 +40,7 @@ pub(super) fn follow(mut link: Link<'_>, own: &Incumbent, start: RedisStart) -> 
     let database = match database {
         Some(database) => {
             // This ends a failover, before anything can fail: the other server leads.
-            services.replication.role.note_fulfilled(link.order);
+            services.state.role.note_fulfilled(link.order);
             services.host.wait(promotion::note_primary(services, link.primary))?;
             tracing::info!(primary = %link.primary, "replication resumes from the backlog");
             database
@@ -53,8 +53,8 @@ pub(super) fn follow(mut link: Link<'_>, own: &Incumbent, start: RedisStart) -> 
     store(services, Progress::Unknown, Durability::Os)?;
     services.host.wait(services.store().bypass_feeds())?;
     let position = RedisPosition { stream, offset };
-    services.host.wait(services.replication.note_contact(services.store(), Some(position)))?;
-    let role = &services.replication.role;
+    services.host.wait(services.state.note_contact(services.store(), Some(position)))?;
+    let role = &services.state.role;
     role.change_link(link.order, |status| status.stream = Some(stream));
     role.note_connected(link.order);
     let runtime = pool::runtime()?;
@@ -81,9 +81,9 @@ fn sync(link: &mut Link<'_>, own: &Incumbent, source: RedisSource) -> Result<u32
     let services = link.services;
     if link.order.failover.is_some() {
         // The other server leads, even if its file never comes.
-        services.replication.role.note_fulfilled(link.order);
+        services.state.role.note_fulfilled(link.order);
     }
-    services.replication.role.change_link(link.order, |status| {
+    services.state.role.change_link(link.order, |status| {
         status.phase = Phase::Sync;
         status.synced_bytes = 0;
     });
@@ -217,7 +217,7 @@ async fn run_commands(
                 *offset = read;
             }
         }
-        services.replication.role.change_link(link.order, |status| status.offset = *offset);
+        services.state.role.change_link(link.order, |status| status.offset = *offset);
         let now = services.monotonic();
         if now >= noted_at + ACK_TIME {
             note_offset(services, *offset).await?;
@@ -238,7 +238,7 @@ async fn run_commands(
 
 /// After a crash, this offset tells whether the primary has gone back in time.
 async fn note_offset(services: &ReplicationServices, offset: u64) -> Result<()> {
-    let replication = &services.replication;
+    let replication = &services.state;
     if let Some(noted) = replication.contact().redis.filter(|noted| noted.offset != offset) {
         replication.note_contact(services.store(), Some(RedisPosition { offset, ..noted })).await?;
     }

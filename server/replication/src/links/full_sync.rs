@@ -31,7 +31,7 @@ impl FullSync<'_> {
         receive: impl FnOnce(&Store) -> Result<Progress>,
     ) -> Result<()> {
         let host = &self.services.host;
-        let replication = &self.services.replication;
+        let replication = &self.services.state;
         let primary = self.primary;
         let store = self.services.store();
         tracing::info!(%primary, "a full sync begins");
@@ -58,7 +58,7 @@ impl FullSync<'_> {
     }
 
     async fn keeps_old_data(&self) -> Result<bool> {
-        let replication = &self.services.replication;
+        let replication = &self.services.state;
         let settings = &self.services.settings;
         if settings.replication().replica_drop_data_first.get() || replication.role.is_loading() {
             return Ok(false);
@@ -78,7 +78,7 @@ impl FullSync<'_> {
         let unknown = Progress::Unknown.encode();
         let records = [(SYNCING_KEY, Some([].as_slice())), (Progress::KEY, Some(&unknown))];
         store.set_replication_records(&records, Durability::Os).await?;
-        self.services.replication.role.set_loading(true);
+        self.services.state.role.set_loading(true);
         tenants::close_replaced(self.services, None).await?;
         Ok(store.clear_for_sync().await?)
     }
@@ -86,7 +86,7 @@ impl FullSync<'_> {
     /// Records whose data the store has now, and serves them.
     async fn finish(&self, filled: &Store, progress: Progress) -> Result<()> {
         let host = &self.services.host;
-        let replication = &self.services.replication;
+        let replication = &self.services.state;
         let scripts = &self.services.scripts;
         let store = self.services.store();
         rdb::mark_used(filled).await?;

@@ -121,7 +121,7 @@ fn introduce(link: &mut Link<'_>) -> Result<Duration> {
         [settings.replication().replica_announce_port.get(), own_port.get(), settings.port.get()];
     let port = ports.into_iter().find(|port| *port != 0).unwrap_or(0).to_string();
     let host = settings.replication().replica_announce_ip.to_text();
-    let takes_tenants = link.services.replication.hooks.takes_tenants.load(Ordering::Relaxed);
+    let takes_tenants = link.services.state.hooks.takes_tenants.load(Ordering::Relaxed);
     let capabilities = ["eof", "psync2", CAPABILITY]
         .into_iter()
         .chain(takes_tenants.then_some(TENANTS_CAPABILITY));
@@ -146,12 +146,12 @@ fn introduce(link: &mut Link<'_>) -> Result<Duration> {
 fn exchange_region_addresses(link: &mut Link<'_>) -> Result<()> {
     let services = link.services;
     let settings = &services.settings;
-    let region = services.replication.hooks.region().filter(|it| it.is_configured(settings));
+    let region = services.state.hooks.region().filter(|it| it.is_configured(settings));
     let Some(region) = region.filter(|_| services.router.is_none()) else { return Ok(()) };
     let own = region.address(settings, &link.client.local);
     let answer = ask(link, &["REPLCONF", "region-address", &own])?;
     let theirs = answer.as_bytes().strip_prefix(b"+").and_then(parse_address);
-    services.replication.role.change_link(link.order, |status| status.region_address = theirs);
+    services.state.role.change_link(link.order, |status| status.region_address = theirs);
     Ok(())
 }
 
@@ -196,7 +196,7 @@ fn ask_for_sync(link: &mut Link<'_>, own: &Incumbent) -> Result<String> {
     if let Some(failover) = &link.order.failover {
         let (stream, next) = match failover.progress {
             Some(Progress::Redis { stream, offset, .. }) => (stream, (offset + 1).to_string()),
-            _ => (link.services.replication.stream.status().own.id, "-1".to_owned()),
+            _ => (link.services.state.stream.status().own.id, "-1".to_owned()),
         };
         return ask(link, &["PSYNC", &stream.to_string(), &next, "FAILOVER"]);
     }

@@ -17,7 +17,7 @@ pub(super) async fn load(
     primary: &Primary,
 ) -> Result<Incumbent> {
     let store = services.store();
-    let replication = &services.replication;
+    let replication = &services.state;
     // A position that a full sync has passed is that of no data until the sync ends.
     let is_partial = replication.role.is_loading();
     let progress = if is_partial { Some(Progress::Unknown) } else { records::load(store).await? };
@@ -61,6 +61,6 @@ pub(super) fn judge(
 ) -> Result<Approval, Objection> {
     let run = source.run();
     let verdict = succession::judge(own, source, link.order.mandate_for(run));
-    link.services.replication.role.note_verdict(link.order, run, verdict.as_ref().err().copied());
+    link.services.state.role.note_verdict(link.order, run, verdict.as_ref().err().copied());
     verdict
 }

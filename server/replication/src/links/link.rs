@@ -93,7 +93,7 @@ impl<'l> Link<'l> {
         client.add_flags(ClientFlags::PRIMARY | ClientFlags::NO_EVICT);
         let waker = Waker::from(Arc::clone(&bell));
         client.set_waker(&waker);
-        services.replication.role.set_waker(waker);
+        services.state.role.set_waker(waker);
         let now = services.monotonic();
         let decoder = Decoder::new(LINE_BYTES_MAX).with_read_bytes(READ_BYTES);
         Ok(Self {
@@ -145,8 +145,8 @@ impl<'l> Link<'l> {
         let services = self.services;
         self.heard_at = services.monotonic();
         self.client.last_active_at.store(services.instance.uptime(), Ordering::Relaxed);
-        services.replication.counts.input_bytes.fetch_add(bytes, Ordering::Relaxed);
-        services.replication.role.change_link(self.order, |link| {
+        services.state.counts.input_bytes.fetch_add(bytes, Ordering::Relaxed);
+        services.state.role.change_link(self.order, |link| {
             link.heard_at = self.heard_at;
             link.synced_bytes += bytes;
         });
@@ -208,7 +208,7 @@ impl<'l> Link<'l> {
     }
 
     pub(super) fn check_wanted(&self) -> io::Result<()> {
-        if self.services.replication.role.is_outdated(self.order) {
+        if self.services.state.role.is_outdated(self.order) {
             return Err(outdated());
         }
         match self.client.ending() {
@@ -275,7 +275,7 @@ fn connect_aside(
     let dialing =
         services.pool.spawn_blocking(super::DIALING, move |_| drop(sender.send(connect())));
     let _dialing = dialing.map_err(io::Error::other)?;
-    while !services.replication.role.is_outdated(order) {
+    while !services.state.role.is_outdated(order) {
         match receiver.recv_timeout(TICK) {
             Ok(outcome) => return outcome,
             Err(mpsc::RecvTimeoutError::Timeout) => {}

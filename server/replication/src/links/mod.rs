@@ -48,10 +48,7 @@ pub mod tenants;
 mod to_redis;
 mod watch;
 
-use std::ops::Deref;
-use std::sync::Arc;
-
-use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::commands::ServicesWith;
 use ferrokit_server_core::system::pool::Lane;
 
 use crate::state::Replication;
@@ -60,25 +57,7 @@ pub(crate) use control::run;
 pub(crate) use seeding::seed;
 pub(crate) use sender::take_over;
 
-/// The services of the default tenant, with the state of replication.
-pub(crate) struct ReplicationServices {
-    pub core: Arc<Services>,
-    pub replication: Arc<Replication>,
-}
-
-impl Deref for ReplicationServices {
-    type Target = Arc<Services>;
-
-    fn deref(&self) -> &Arc<Services> {
-        &self.core
-    }
-}
-
-impl ReplicationServices {
-    pub(crate) fn new(server: &Arc<Services>, replication: &Arc<Replication>) -> Arc<Self> {
-        Arc::new(Self { core: Arc::clone(server), replication: Arc::clone(replication) })
-    }
-}
+pub(crate) type ReplicationServices = ServicesWith<Replication>;
 
 /// Carries out the orders, and applies what a primary sends.
 pub(crate) const ROLE: Lane = Lane::new("ferrokit-role", 1);

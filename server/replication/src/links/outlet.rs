@@ -147,7 +147,7 @@ impl<'o> Outlet<'o> {
 
     pub(crate) async fn send(&mut self, message: FromPrimary<'_>) -> Result<()> {
         // A full sync ends the stream before it removes anything. No replica may get those removals.
-        if self.services.replication.stream.status().own.id != self.stream {
+        if self.services.state.stream.status().own.id != self.stream {
             return Err(Fault::passing("the data of this server are replaced"));
         }
         if !self.replica.takes_tenants && self.services.tenants.is_used() {
@@ -162,7 +162,7 @@ impl<'o> Outlet<'o> {
     async fn flush(&mut self) -> Result<()> {
         let bytes = self.framer.output.len() as u64;
         self.output.write_all(&self.framer.output).await?;
-        self.services.replication.counts.output_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.services.state.counts.output_bytes.fetch_add(bytes, Ordering::Relaxed);
         for buffer in [&mut self.framer.output, &mut self.message] {
             buffer.clear();
             buffer.shrink_to(BUFFER_BYTES_KEPT);
@@ -190,7 +190,7 @@ impl<'o> Outlet<'o> {
         let is_durable =
             store.own_engine().capabilities().strongest_durability > Durability::Memory;
         if is_durable && !self.has_log_files {
-            self.services.replication.tick(store).await?;
+            self.services.state.tick(store).await?;
         }
         let end = self.changes.position();
         self.replica.sent_offset.fetch_min(feed.position().0, Ordering::Relaxed);
@@ -219,7 +219,7 @@ impl<'o> Outlet<'o> {
             && matches!(error.kind(), ErrorKind::Corruption | ErrorKind::NotFound)
         {
             tracing::error!(%error, "the log cannot be sent: all replicas get a full sync");
-            self.services.replication.stream.end(self.services.store()).await?;
+            self.services.state.stream.end(self.services.store()).await?;
         }
         Ok(read.map(drop)?)
     }

@@ -16,7 +16,7 @@ pub(super) async fn stop_writes(services: &ReplicationServices) {
     if services.store().is_replica() {
         return;
     }
-    if let Some(region) = services.replication.hooks.region() {
+    if let Some(region) = services.state.hooks.region() {
         region.close();
     }
     let _no_import = services.awake_tenants.importing.lock().await;
@@ -30,7 +30,7 @@ pub(super) async fn stop_writes(services: &ReplicationServices) {
 
 pub(super) async fn demote(services: &ReplicationServices) {
     stop_writes(services).await;
-    services.replication.command_streams.end_all("this server has become a replica");
+    services.state.command_streams.end_all("this server has become a replica");
     // In a cluster, waiting clients are redirected.
     if services.router.is_some() {
         return;
@@ -49,7 +49,7 @@ pub(super) async fn promote(services: &ReplicationServices) -> Result<()> {
         return Ok(());
     }
     let _transition = services.awake_tenants.transition.lock().await;
-    let role = &services.replication.role;
+    let role = &services.state.role;
     if role.is_loading() {
         tracing::warn!("promoted during a full sync: its part of the data is dropped");
         recovery::drop_partial_data(store).await?;
@@ -65,12 +65,12 @@ pub(super) async fn promote(services: &ReplicationServices) -> Result<()> {
         && services.tenants.count() == 0
         && records::load::<Dataset>(store).await?.is_none()
         && rdb::is_empty(store).await.unwrap_or(false);
-    let cause = match services.replication.contact().is_current {
+    let cause = match services.state.contact().is_current {
         _ if lacks_data => Cause::EmptyPromotion,
         true => Cause::Promotion,
         false => Cause::Start,
     };
-    services.replication.lead(store, cause).await?;
+    services.state.lead(store, cause).await?;
     for tenant in services.awake_tenants.all() {
         tenant.store().become_primary().await;
     }

@@ -97,7 +97,7 @@ fn view_for(
     services: &ReplicationServices,
     said: &Introduction,
 ) -> Result<Option<Box<dyn ShardSlots>>> {
-    let Some(shard) = services.replication.hooks.shard() else { return Ok(None) };
+    let Some(shard) = services.state.hooks.shard() else { return Ok(None) };
     let slots = shard.slots();
     if said.wanted_slots.is_some() && !slots.is_served(services.monotonic()) {
         return Err(Error::invalid(OPERATION, "this server does not serve its shard"));

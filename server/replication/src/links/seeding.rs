@@ -39,7 +39,7 @@ pub(crate) struct LogHold {
 
 /// Fetches a checkpoint if there is no store.
 pub(crate) fn seed(services: &Arc<ReplicationServices>) -> Option<LogHold> {
-    let order = services.replication.role.order();
+    let order = services.state.role.order();
     let kind = checkpoint_kind(&services.settings)?;
     let directory = unused_directory(services)?;
     let primary = order.primary.as_ref()?;
@@ -51,7 +51,7 @@ pub(crate) fn seed(services: &Arc<ReplicationServices>) -> Option<LogHold> {
             tracing::warn!(%error, "a part of the primary's checkpoint is left");
         }
     });
-    services.replication.role.change_link(&order, |link| link.phase = Phase::Connect);
+    services.state.role.change_link(&order, |link| link.phase = Phase::Connect);
     hold.ok()
 }
 
@@ -107,10 +107,7 @@ impl Seed<'_> {
             return Err(Fault::out_of_turn());
         };
         tracing::info!(primary = %self.primary, "a full sync begins, by a checkpoint");
-        self.services
-            .replication
-            .role
-            .change_link(channel.link.order, |link| link.phase = Phase::Sync);
+        self.services.state.role.change_link(channel.link.order, |link| link.phase = Phase::Sync);
         self.receive_files(&mut channel)?;
         self.adopt(identity.stream.id, history, identity.dataset)?;
         fs.rename(&self.staging, &join(&self.directory, WHOLE_NAME))?;

@@ -70,7 +70,7 @@ async fn serve(
     introduction: &Introduction,
 ) -> Result<Infallible> {
     let services = &**shared;
-    let replication = &services.replication;
+    let replication = &services.state;
     // A promotion that is under way decides where its replicas can continue.
     while !replication.role.is_replica()
         && services.store().is_replica()
@@ -145,7 +145,7 @@ async fn greet(
 ) -> Result<Request> {
     let services = outlet.services;
     let allotments = &services.store().allotments().await?;
-    let credentials = Some(services.replication.credentials(services.store()).await?.into());
+    let credentials = Some(services.state.credentials(services.store()).await?.into());
     outlet
         .send(FromPrimary::Identity(Identity { dataset, stream, allotments, credentials }))
         .await?;
@@ -179,18 +179,18 @@ async fn hear(
             FromReplica::Request(_) | FromReplica::Objection(_) => return Err(Fault::out_of_turn()),
         };
         replica.client.last_active_at.store(services.instance.uptime(), Ordering::Relaxed);
-        services.replication.replicas.note_heard(replica, ack);
+        services.state.replicas.note_heard(replica, ack);
     }
 }
 
 async fn send(outlet: &mut Outlet<'_>, stream: OwnStream, request: Request) -> Result<Infallible> {
     let services = outlet.services;
-    let counts = &services.replication.counts;
+    let counts = &services.state.counts;
     let changes = changes_of(services.store())?;
     let replica = &outlet.replica.client.peer;
     let history = changes.history().map_or(0, |history| history.id);
     let own = |offset: ChangePosition| Position { stream: stream.id, history, offset: offset.0 };
-    if services.replication.role.link().objection.is_none() {
+    if services.state.role.link().objection.is_none() {
         starting::expect_replica(services).await?;
     } else if send_lost_tail(outlet, request).await? {
         // The primary hangs up, and leads.
@@ -235,7 +235,7 @@ async fn resume(
         return Ok(feed_from(asked.offset).await);
     }
     let Some(promotion) = stream.promotion else { return Ok(None) };
-    let tail = outlet.services.replication.stream.tail_between(asked, promotion.left_at);
+    let tail = outlet.services.state.stream.tail_between(asked, promotion.left_at);
     let feed = feed_from(promotion.own_offset).await;
     let (Some(tail), Some(feed)) = (tail, feed) else { return Ok(None) };
     send_tail(outlet, &tail, asked, Some(promotion.own_offset)).await?;
@@ -250,7 +250,7 @@ async fn send_lost_tail(outlet: &mut Outlet<'_>, request: Request) -> Result<boo
     else {
         return Ok(false);
     };
-    let Some(tail) = services.replication.stream.tail_between(asked, position) else {
+    let Some(tail) = services.state.stream.tail_between(asked, position) else {
         return Ok(false);
     };
     send_tail(outlet, &tail, asked, None).await.map(|()| true)

@@ -25,7 +25,7 @@ const POLL_TIME: Duration = Duration::from_millis(5);
 /// Waits until the replicas of the last run follow, or for `repl-startup-wait`. Then the server leads.
 pub(super) fn await_replicas(services: &ReplicationServices, order: &Order) {
     let host = &services.host;
-    let replication = &services.replication;
+    let replication = &services.state;
     let settings = &services.settings;
     let store = services.store();
     let expected = host.wait(expected_replicas(store)).unwrap_or(0);
@@ -48,14 +48,14 @@ pub(super) fn await_replicas(services: &ReplicationServices, order: &Order) {
 
 /// The replicas that have accepted this server's data.
 fn followers(services: &ReplicationServices) -> u64 {
-    let replicas = services.replication.replicas.all();
+    let replicas = services.state.replicas.all();
     replicas.iter().filter(|it| it.sent_offset.load(Ordering::Relaxed) != u64::MAX).count() as u64
 }
 
 /// Makes the next start wait for a replica that has just accepted the data.
 pub(super) async fn expect_replica(services: &ReplicationServices) -> Result<()> {
     let store = services.store();
-    let replicas = services.replication.replicas.all();
+    let replicas = services.state.replicas.all();
     // A replica may still have its last connection.
     let addresses: HashSet<_> =
         replicas.iter().filter(|it| it.is_ferrokit()).map(|it| (&it.host, it.port)).collect();
@@ -72,7 +72,7 @@ pub(super) async fn heed_objection(
     replica: &Replica,
     theirs: &Credentials,
 ) -> Result<Fault> {
-    let replication = &services.replication;
+    let replication = &services.state;
     let address = replica.address();
     let order = replication.role.order();
     let own = replication.credentials(services.store()).await?;
@@ -101,8 +101,8 @@ pub(super) async fn finish_catching_up(
     let store = services.store();
     let progress = Progress::Ferrokit { position, root_offset, upstream: None };
     records::save(store, &progress, Durability::Os).await?;
-    services.replication.leave_primary(store).await?;
+    services.state.leave_primary(store).await?;
     tracing::info!("this server has caught up with its replica");
-    services.replication.role.replace(order, Order::starting(None));
+    services.state.role.replace(order, Order::starting(None));
     Ok(())
 }

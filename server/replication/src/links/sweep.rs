@@ -98,7 +98,7 @@ pub(super) async fn send_all(
 /// A feed may show a write an instant before reads do. They show it once a later write has completed.
 async fn make_visible(outlet: &Outlet<'_>) -> Result<()> {
     let services = outlet.services;
-    Ok(services.replication.stream.open(services.store()).await.map(drop)?)
+    Ok(services.state.stream.open(services.store()).await.map(drop)?)
 }
 
 impl Rearrangement {

@@ -46,9 +46,9 @@ pub(super) async fn watch(services: &ReplicationServices, replica: &Replica, str
 async fn rest(services: &ReplicationServices, replica: &Replica, sent: u64) {
     let activity = poll_fn(|context| {
         replica.client.set_waker(context.waker());
-        let is_quiet = services.replication.stream.offset(services.store()) == sent
+        let is_quiet = services.state.stream.offset(services.store()) == sent
             && replica.client.ending() == Ending::Open
-            && !services.replication.role.is_stopping();
+            && !services.state.role.is_stopping();
         if is_quiet { Poll::Pending } else { Poll::Ready(()) }
     });
     _ = tokio::time::timeout(REST_TIME_MAX, activity).await;
@@ -57,10 +57,10 @@ async fn rest(services: &ReplicationServices, replica: &Replica, sent: u64) {
 /// During a sweep the log has whole values, and may grow far faster than the edits would make it. A
 /// replica that was let go for that would begin the next sweep.
 fn is_outrun_by_sweep(services: &ReplicationServices, sent: u64) -> bool {
-    let unsent = services.replication.stream.offset(services.store()).saturating_sub(sent);
+    let unsent = services.state.stream.offset(services.store()).saturating_sub(sent);
     let is_sweeping = |replica: &Arc<Replica>| replica.is_sweeping.load(Ordering::Relaxed);
     unsent > services.settings.replication().repl_log_limit.get() / 2
-        && services.replication.replicas.all().iter().any(is_sweeping)
+        && services.state.replicas.all().iter().any(is_sweeping)
 }
 
 fn reason_to_end(
@@ -68,7 +68,7 @@ fn reason_to_end(
     replica: &Replica,
     stream: Id,
 ) -> Option<&'static str> {
-    let replication = &services.replication;
+    let replication = &services.state;
     let settings = &services.settings;
     let clients = &services.clients;
     let changes = changes_of(services.store()).ok()?;

@@ -40,7 +40,7 @@ pub(super) async fn hear(
         }
         unread.drain(..unread.len() - rest.len());
         replica.client.last_active_at.store(services.instance.uptime(), Ordering::Relaxed);
-        services.replication.replicas.note_heard(replica, ack);
+        services.state.replicas.note_heard(replica, ack);
     }
 }
 

@@ -31,12 +31,12 @@ impl Expiries {
     /// Begins to read the log. The first rounds end that if there are no expiries.
     pub(crate) async fn watch(services: &ReplicationServices) -> Result<Self> {
         let feed = changes_of(services.store())?.subscribe_deltas(None).await?;
-        services.replication.command_streams.early_expiries.set_watched(true);
+        services.state.command_streams.early_expiries.set_watched(true);
         Ok(Self { feed: Some(feed), ..Self::default() })
     }
 
     pub(super) async fn report_for_ever(&mut self, services: &ReplicationServices) {
-        let early = &services.replication.command_streams.early_expiries;
+        let early = &services.state.command_streams.early_expiries;
         loop {
             // During a failover the store takes no DEL, and nothing expires.
             if !services.store().is_replica()
@@ -53,7 +53,7 @@ impl Expiries {
 
     async fn round(&mut self, services: &ReplicationServices) -> Result<()> {
         let store = services.store();
-        let streams = &services.replication.command_streams;
+        let streams = &services.state.command_streams;
         let changes = changes_of(store)?;
         let mut keys = streams.early_expiries.take();
         let may_expire = |database| store.may_expire(KeyspaceId(database));

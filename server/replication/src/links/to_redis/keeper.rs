@@ -23,7 +23,7 @@ pub(super) async fn open<'s>(
     stream: &'s CommandStream,
     client: u64,
 ) -> Result<Reader<'s>> {
-    let mut is_tapped = services.replication.command_streams.is_tapped.lock().await;
+    let mut is_tapped = services.state.command_streams.is_tapped.lock().await;
     if !*is_tapped {
         start(services).await?;
         *is_tapped = true;
@@ -38,7 +38,7 @@ pub(super) async fn open<'s>(
 
 async fn start(services: &Arc<ReplicationServices>) -> Result<()> {
     let store = services.store();
-    let streams = &services.replication.command_streams;
+    let streams = &services.state.command_streams;
     // Before the first checkpoint, whose keys may expire at any moment.
     let expiries = Expiries::watch(services).await?;
     store.set_tap(Some(Arc::clone(streams) as _)).await?;
@@ -52,7 +52,7 @@ async fn start(services: &Arc<ReplicationServices>) -> Result<()> {
 }
 
 async fn keep(services: &ReplicationServices, mut expiries: Expiries) {
-    let streams = &services.replication.command_streams;
+    let streams = &services.state.command_streams;
     loop {
         // A key that a script holds delays its DEL, and must not delay the heartbeats.
         tokio::select! {
@@ -73,12 +73,12 @@ async fn keep(services: &ReplicationServices, mut expiries: Expiries) {
 
 /// Completes when no stream is open.
 async fn tend_streams(services: &ReplicationServices) {
-    let streams = &services.replication.command_streams;
+    let streams = &services.state.command_streams;
     let mut checked_version = None;
     loop {
         tokio::time::sleep(UPKEEP_TIME).await;
         streams.iter().for_each(CommandStream::upkeep);
-        if services.replication.role.is_stopping() && !streams.iter().any(|it| it.has_readers()) {
+        if services.state.role.is_stopping() && !streams.iter().any(|it| it.has_readers()) {
             streams.end_all("the server stops");
         }
         if !streams.has_open() {

@@ -51,7 +51,7 @@ pub(super) async fn serve(
     client: Arc<Client>,
     introduction: &Introduction,
 ) -> Result<Infallible> {
-    let replication = &services.replication;
+    let replication = &services.state;
     let edition =
         introduction.redis.edition(*services.settings.replication().repl_redis_features.get());
     let stream = replication.command_streams.of(edition);
@@ -108,14 +108,14 @@ struct Output<'s> {
 impl Output<'_> {
     async fn send(&mut self, bytes: &[u8]) -> Result<()> {
         self.socket.write_all(bytes).await?;
-        let counts = &self.services.replication.counts;
+        let counts = &self.services.state.counts;
         counts.output_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         Ok(())
     }
 
     /// Answers PSYNC with the error after which a replica keeps its data and tries again.
     async fn refuse(&mut self, fault: Fault) -> Fault {
-        self.services.replication.counts.redis_refusals.fetch_add(1, Ordering::Relaxed);
+        self.services.state.counts.redis_refusals.fetch_add(1, Ordering::Relaxed);
         let answer = format!("-NOMASTERLINK {fault}\r\n");
         _ = tokio::time::timeout(KEEP_ALIVE_TIME, self.send(answer.as_bytes())).await;
         fault
@@ -131,7 +131,7 @@ struct Link<'s> {
 
 impl Link<'_> {
     async fn resume(&self, output: &mut Output<'_>) -> Result<()> {
-        let replication = &self.services.replication;
+        let replication = &self.services.state;
         tracing::info!(replica = %self.replica.client.peer, "a replica resumes from the backlog");
         replication.counts.resumptions.fetch_add(1, Ordering::Relaxed);
         let offset = self.queue.borrow().offset();
@@ -160,7 +160,7 @@ impl Link<'_> {
         self.queue.borrow_mut().begin_at(offset)?;
         let edition = self.stream.edition;
         tracing::info!(replica = %self.replica.client.peer, %edition, "a replica gets a full sync");
-        services.replication.counts.full_syncs.fetch_add(1, Ordering::Relaxed);
+        services.state.counts.full_syncs.fetch_add(1, Ordering::Relaxed);
         let head = format!("+FULLRESYNC {id} {offset}\r\n${}\r\n", file.metadata()?.len());
         self.send_part(output, head.as_bytes()).await?;
         file.rewind()?;
@@ -176,7 +176,7 @@ impl Link<'_> {
     /// A replica says nothing until it has the file. Taking its parts counts as a sign of life.
     async fn send_part(&self, output: &mut Output<'_>, bytes: &[u8]) -> Result<()> {
         output.send(bytes).await?;
-        self.services.replication.replicas.note_heard(self.replica, None);
+        self.services.state.replicas.note_heard(self.replica, None);
         // A socket that always has room would keep the watch from running.
         ferrokit_server_core::system::rounds::next_round().await;
         Ok(())
@@ -226,7 +226,7 @@ impl Link<'_> {
     }
 
     fn check_patience(&self) -> Result<()> {
-        let replication = &self.services.replication;
+        let replication = &self.services.state;
         let settings = &self.services.settings;
         let clients = &self.services.clients;
         let is_stopping = replication.role.is_stopping();

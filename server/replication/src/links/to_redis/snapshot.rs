@@ -75,7 +75,7 @@ impl Job {
     /// Returns the checkpoint, and its place in the stream.
     fn take_checkpoint(&self, frozen: &Frozen<'_>) -> Result<(Store, Position), Failure> {
         let host = &self.services.host;
-        let replication = &self.services.replication;
+        let replication = &self.services.state;
         let streams = &replication.command_streams;
         let live = self.services.store();
         let _only_cut = host.wait(streams.cutting.lock());
