@@ -12,7 +12,7 @@ use ferrokit_server_core::configuration::settings::change::Subsystem;
 use ferrokit_server_core::configuration::settings::value::Problem;
 
 use crate::prefixes::{Prefixes, SessionRules};
-use crate::{info, metrics};
+use crate::upstream::health::FIGURES;
 
 /// Adds routes and policies to a server.
 pub fn install(assembly: &mut Assembly) -> Result<Arc<Prefixes>> {
@@ -43,12 +43,23 @@ impl Feature for Prefixes {
     }
 
     async fn info(&self, _: &Context<'_>, section: &str, out: &mut Text) {
-        if section == "federation" {
-            info::federation(self, out);
+        if section != "federation" {
+            return;
+        }
+        let upstreams = self.upstreams();
+        if !upstreams.is_empty() {
+            out.section("Federation");
+        }
+        for upstream in &upstreams {
+            let url = &upstream.url;
+            let line = format!("host={},port={},{}", url.host, url.port, FIGURES.line(upstream));
+            out.field(&format!("upstream_{}", url.name), line);
         }
     }
 
     async fn metrics(&self, _: &Arc<Services>, out: &mut String) {
-        metrics::write(out, self);
+        let upstreams = self.upstreams();
+        let named = Vec::from_iter(upstreams.iter().map(|it| (&it.url.name, &**it)));
+        FIGURES.write_metrics(out, &named);
     }
 }

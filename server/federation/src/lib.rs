@@ -7,7 +7,6 @@
 //! | `parameters` | its parameters |
 //! | `upstream` | a server that has the keys of some prefixes, and its pool of links |
 //! | `prefixes` | the rules of each tenant, and what they do to a request |
-//! | `info`, `metrics` | what monitoring sees |
 //! | `feature` | how all that plugs into the core |
 
 #![forbid(unsafe_code)]
@@ -18,8 +17,6 @@
 )]
 
 pub(crate) mod feature;
-pub(crate) mod info;
-pub(crate) mod metrics;
 pub mod parameters;
 pub mod prefixes;
 pub(crate) mod upstream;

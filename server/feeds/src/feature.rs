@@ -15,7 +15,8 @@ use ferrokit_server_federation::prefixes::Prefixes;
 use ferrokit_server_replication::state::Replication;
 
 use crate::delivery::{self, Delivery, PipelineServices};
-use crate::pipelines::{self, Pipelines};
+use crate::pipelines::Pipelines;
+use crate::pipelines::status::FIGURES;
 use crate::{cdc, commands};
 
 /// Adds feeds and pipelines to a server.
@@ -68,11 +69,18 @@ impl Feature for Delivery {
 
     async fn info(&self, _: &Context<'_>, section: &str, out: &mut Text) {
         if section == "pipelines" {
-            pipelines::info::pipelines(&self.pipelines, out);
+            let statuses = self.pipelines.statuses();
+            out.section("Pipelines");
+            out.field("pipelines", statuses.len());
+            for (name, status) in &statuses {
+                out.field(&format!("pipeline_{name}"), FIGURES.line(status));
+            }
         }
     }
 
     async fn metrics(&self, _: &Arc<Services>, out: &mut String) {
-        pipelines::metrics::write(out, &self.pipelines);
+        let statuses = self.pipelines.statuses();
+        let named = Vec::from_iter(statuses.iter().map(|(name, status)| (name, &**status)));
+        FIGURES.write_metrics(out, &named);
     }
 }

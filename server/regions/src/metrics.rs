@@ -1,10 +1,9 @@
 //! The metrics of a primary's region. Those of its links have the label `peer`.
 
-use std::fmt::Write;
-
 use ferrokit_regions::{PeerState, PeerStatus};
 use ferrokit_server_core::commands::Services;
-use ferrokit_service::metrics::{head, metric};
+use ferrokit_server_core::statistics::figures::series;
+use ferrokit_service::metrics::metric;
 
 use crate::state::{Regions, figures};
 
@@ -36,10 +35,7 @@ pub(crate) fn write(out: &mut String, services: &Services, regions: &Regions) {
         metric(out, &format!("{name}_total"), "counter", help, value);
     }
     for (name, help, value) in ROWS {
-        head(out, name, "gauge", help);
-        for peer in &status.peers {
-            // Writing to a string cannot fail.
-            let _ = writeln!(out, "ferrokit_{name}{{peer=\"{}\"}} {}", peer.name, value(peer));
-        }
+        let values = status.peers.iter().map(|peer| (&peer.name, value(peer)));
+        series(out, name, "gauge", help, "peer", values);
     }
 }

@@ -1,12 +1,11 @@
 //! The metrics of tenants. Those of a single one have the label `tenant`.
 
-use std::fmt::Write;
-
 use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::statistics::figures;
 use ferrokit_server_core::tenants::definition::Quota;
 use ferrokit_server_core::tenants::erasures::Finished;
 use ferrokit_server_core::tenants::usage::COUNTERS;
-use ferrokit_service::metrics::{head, metric};
+use ferrokit_service::metrics::metric;
 
 pub(crate) async fn write(out: &mut String, services: &Services) {
     let tenants = services.tenants.all();
@@ -25,12 +24,8 @@ pub(crate) async fn write(out: &mut String, services: &Services) {
         metric(out, "tenants_being_removed", "gauge", help, pending.count() as u64);
     }
     let mut series = |figure: &str, kind, help, value: &dyn Fn(usize) -> u64| {
-        head(out, &format!("tenant_{figure}"), kind, help);
-        for (index, tenant) in tenants.iter().enumerate() {
-            let name = &tenant.name;
-            // Writing to a string cannot fail.
-            let _ = writeln!(out, "ferrokit_tenant_{figure}{{tenant=\"{name}\"}} {}", value(index));
-        }
+        let values = tenants.iter().enumerate().map(|(index, it)| (&it.name, value(index)));
+        figures::series(out, &format!("tenant_{figure}"), kind, help, "tenant", values);
     };
     let bytes = |index: usize| services.persistence.bytes_of(tenants[index].partition);
     series("bytes", "gauge", "Bytes that count against MAXBYTES", &bytes);

@@ -29,7 +29,7 @@ const CRATES: &[(&str, &[&str])] = &[
         "cluster",
         &["parameters", "state", "forwarding", "routing", "agent", "commands", "shard", "feature"],
     ),
-    ("federation", &["parameters", "upstream", "prefixes", "info", "metrics", "feature"]),
+    ("federation", &["parameters", "upstream", "prefixes", "feature"]),
     ("feeds", &["parameters", "cdc", "pipelines", "delivery", "commands", "feature"]),
     ("tenants", &["hosting", "importing", "commands", "metrics", "feature"]),
 ];

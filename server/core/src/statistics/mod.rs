@@ -3,6 +3,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`counters`] | the counters of a worker |
+//! | [`figures`] | metrics with a label |
 //! | [`meter`] | times the commands of a session |
 //! | [`sample`] | times some of the commands of scripts |
 //! | [`histogram`] | the distribution of times |
@@ -11,6 +12,7 @@
 //! | [`latency`] | events that took longer than a threshold |
 
 pub mod counters;
+pub mod figures;
 mod histogram;
 pub(crate) mod hot_keys;
 mod latency;

@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use ferrokit_server_core::statistics::figures::{Figure, Figures};
 use ferrokit_server_core::system::lock;
 use tokio::time::Instant;
 
@@ -14,17 +15,17 @@ use super::Upstream;
 /// long pipeline would wait out the time limit.
 const DOWN_TIME: Duration = Duration::from_millis(250);
 
-/// A name, a description, and the value.
-pub(crate) type Figure = (&'static str, &'static str, fn(&Upstream) -> u64);
+pub(crate) const FIGURES: Figures<Upstream> =
+    Figures { label: "upstream", gauges: &GAUGES, counters: &COUNTERS };
 
-pub(crate) const GAUGES: [Figure; 2] = [
+const GAUGES: [Figure<Upstream>; 2] = [
     ("failing", "1 if the last request has failed", |it| {
         it.health.is_failing.load(Ordering::Relaxed).into()
     }),
     ("idle_links", "Links in the pools", |it| it.pools.iter().map(|it| it.count() as u64).sum()),
 ];
 
-pub(crate) const COUNTERS: [Figure; 5] = [
+pub(crate) const COUNTERS: [Figure<Upstream>; 5] = [
     ("requests", "Requests for the upstream", |it| it.health.requests.load(Ordering::Relaxed)),
     ("unsent", "Requests that could not be sent", |it| it.health.unsent.load(Ordering::Relaxed)),
     ("lost", "Sent requests without a reply", |it| it.health.lost.load(Ordering::Relaxed)),

@@ -12,13 +12,10 @@
 //! | [`targets`] | the streams that it writes |
 //! | [`status`] | its counters, and why it does not get on |
 //! | [`access`] | whether a user may run it |
-//! | [`info`], [`metrics`] | what monitoring sees |
 
 pub(crate) mod access;
 pub(crate) mod catalog;
 pub(crate) mod definition;
-pub(crate) mod info;
-pub(crate) mod metrics;
 pub(crate) mod options;
 pub(crate) mod sources;
 pub(crate) mod status;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use ferrokit_server_core::statistics::counters::Counter;
+use ferrokit_server_core::statistics::figures::{Figure, Figures};
 use ferrokit_server_core::system::lock;
 
 /// The figures of a pipeline, and why it does not get on.
@@ -22,11 +23,11 @@ pub(crate) struct Status {
     errors: Mutex<BTreeMap<Vec<u8>, String>>,
 }
 
-/// A figure's name, what it tells, and its value.
-pub(crate) type Figure = (&'static str, &'static str, fn(&Status) -> u64);
+pub(crate) const FIGURES: Figures<Status> =
+    Figures { label: "pipeline", gauges: &GAUGES, counters: &COUNTERS };
 
 /// The figures that only grow.
-pub(crate) const COUNTERS: [Figure; 6] = [
+pub(crate) const COUNTERS: [Figure<Status>; 6] = [
     ("delivered", "Entries that the destination has taken", |it| it.delivered.get()),
     ("filtered", "Entries that the function has dropped", |it| it.filtered.get()),
     ("failed", "Entries that went to the dead letters", |it| it.failed.get()),
@@ -35,7 +36,7 @@ pub(crate) const COUNTERS: [Figure; 6] = [
     ("lost", "Entries that were missing in those gaps", |it| it.lost.get()),
 ];
 
-pub(crate) const GAUGES: [Figure; 3] = [
+const GAUGES: [Figure<Status>; 3] = [
     ("lag", "Entries that wait in the source", |it| it.lag.get()),
     ("paused", "Whether the pipeline is paused", |it| it.paused.get()),
     ("stalled", "Whether its last attempt has failed", |it| it.error().is_some().into()),

@@ -7,6 +7,7 @@ use ferrokit_service::metrics::head;
 
 use self::Reading::{Is, Number};
 use crate::commands::InfoFields;
+use crate::statistics::figures::{Figure, Figures};
 
 /// The sections that have the fields below.
 pub(super) const SECTIONS: &[&str] =
@@ -96,13 +97,10 @@ struct Replica {
     lag_seconds: u64,
 }
 
-/// A metric of each replica: its name, its description and its value.
-type OfReplica = (&'static str, &'static str, fn(&Replica) -> u64);
-
-const OF_REPLICAS: &[OfReplica] = &[
-    ("replica_online", "Whether a replica has its full copy", |it| it.is_online.into()),
-    ("replica_lag_bytes", "Writes that a replica has not acknowledged", |it| it.lag_bytes),
-    ("replica_lag_seconds", "Time since a replica last acknowledged", |it| it.lag_seconds),
+const GAUGES: &[Figure<Replica>] = &[
+    ("online", "Whether a replica has its full copy", |it| it.is_online.into()),
+    ("lag_bytes", "Writes that a replica has not acknowledged", |it| it.lag_bytes),
+    ("lag_seconds", "Time since a replica last acknowledged", |it| it.lag_seconds),
 ];
 
 fn write_replicas(out: &mut String, info: &InfoFields) {
@@ -111,15 +109,8 @@ fn write_replicas(out: &mut String, info: &InfoFields) {
     });
     // A replica that has reconnected can be listed twice, but a series must not be. The later counts.
     let replicas: BTreeMap<_, _> = lines.filter_map(|(_, line)| replica(line)).collect();
-    if replicas.is_empty() {
-        return;
-    }
-    for (name, help, value) in OF_REPLICAS {
-        head(out, name, "gauge", help);
-        for (address, replica) in &replicas {
-            let _ = writeln!(out, "ferrokit_{name}{{replica=\"{address}\"}} {}", value(replica));
-        }
-    }
+    let figures = Figures { label: "replica", gauges: GAUGES, counters: &[] };
+    figures.write_metrics(out, &Vec::from_iter(&replicas));
 }
 
 /// The label and the figures of a replica.

@@ -13,6 +13,7 @@ use ferrokit_service::metrics::{Observed, head, metric};
 use crate::commands::write_stops::Cause;
 use crate::commands::{InfoFields, Services};
 use crate::statistics::counters::{Counter, WorkerStats};
+use crate::statistics::figures::series;
 
 pub(crate) use ferrokit_service::metrics::{MetricsServer, MetricsSocket};
 
@@ -74,12 +75,10 @@ fn trouble(services: &Services) -> Option<String> {
 
 fn write_refusals(out: &mut String, services: &Services) {
     let stops = services.write_stops();
-    head(out, "writes_refused", "gauge", "Whether writes are refused for this cause");
-    for cause in Cause::ALL {
-        let holds = u8::from(stops.iter().any(|stop| stop.cause == cause));
-        // Writing to a string cannot fail.
-        let _ = writeln!(out, "ferrokit_writes_refused{{cause=\"{}\"}} {holds}", cause.name());
-    }
+    let holds = |cause| u8::from(stops.iter().any(|stop| stop.cause == cause));
+    let values = Cause::ALL.map(|cause| (cause.name(), holds(cause)));
+    let help = "Whether writes are refused for this cause";
+    series(out, "writes_refused", "gauge", help, "cause", values);
 }
 
 /// A counter of the workers: its name and what it counts.
