@@ -42,10 +42,9 @@ impl Feature for Replicating {
     fn attach(&self, services: &Services) {
         let Replication { replicas, command_streams, .. } = &*self.replication;
         let pubsub = &services.clients.pubsub;
-        if let Some(tenant) = services.tenant() {
-            pubsub.relay_to(replicas.relay_of(&tenant.name));
-        } else {
-            pubsub.relay_to(Arc::clone(replicas) as _);
+        let tenant = services.tenant().map(|tenant| &tenant.name);
+        pubsub.relay_to(replicas.relay_of(tenant));
+        if tenant.is_none() {
             pubsub.relay_clients_to(Arc::clone(command_streams) as _);
         }
     }

@@ -213,9 +213,7 @@ impl<'f, 'l> Follower<'f, 'l> {
     }
 
     fn store_progress(&mut self, progress: Progress) -> Result<()> {
-        let record = progress.encode();
-        let records = [(Progress::KEY, Some(record.as_slice()))];
-        let write = self.store.set_replication_records(&records, Durability::Os);
+        let write = records::put(self.store, &progress, Durability::Os);
         self.ticket = self.ticket.join(self.services.host.wait(write)?);
         Ok(())
     }

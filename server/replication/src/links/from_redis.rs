@@ -23,7 +23,7 @@ use super::link::{Link, TICK};
 use super::runner::{Ran, Runner};
 use super::{ReplicationServices, incumbent, promotion};
 use crate::state::lineage::Cause;
-use crate::state::records::{Id, Progress, Record, RedisPosition};
+use crate::state::records::{self, Id, Progress, RedisPosition};
 use crate::state::role::Phase;
 use crate::state::succession::{Incumbent, RedisSource, Source};
 
@@ -50,7 +50,7 @@ pub(super) fn follow(mut link: Link<'_>, own: &Incumbent, start: RedisStart) -> 
             sync(&mut link, own, source.unwrap_or(untold))?
         }
     };
-    store(services, Progress::Unknown, Durability::Os)?;
+    services.host.wait(records::put(services.store(), &Progress::Unknown, Durability::Os))?;
     services.host.wait(services.store().bypass_feeds())?;
     let position = RedisPosition { stream, offset };
     services.host.wait(services.state.note_contact(services.store(), Some(position)))?;
@@ -64,16 +64,9 @@ pub(super) fn follow(mut link: Link<'_>, own: &Incumbent, start: RedisStart) -> 
     if !fault.is_final {
         // As durable as the data: if those are not logged, the offset must not outlive them.
         let progress = Progress::Redis { stream, offset, database: runner.database() };
-        store(services, progress, Durability::Memory)?;
+        services.host.wait(records::put(services.store(), &progress, Durability::Memory))?;
     }
     Err(fault)
-}
-
-fn store(services: &ReplicationServices, progress: Progress, least: Durability) -> Result<()> {
-    let record = progress.encode();
-    let records = [(Progress::KEY, Some(record.as_slice()))];
-    services.host.wait(services.store().set_replication_records(&records, least))?;
-    Ok(())
 }
 
 /// Replaces the data by the file that follows. Returns the database of the first command.

@@ -6,7 +6,7 @@ use ferrokit_redis::Store;
 use super::Replication;
 use super::fields::{FieldReader, FieldWriter};
 use super::lineage::Lineage;
-use super::records::{self, Dataset, Id, Position, Progress, Renounced, RootPosition};
+use super::records::{self, Dataset, Id, Position, Progress, Record, Renounced, RootPosition};
 use super::repairs::is_repaired;
 
 const ENDS_MAX: usize = 16;
@@ -105,8 +105,8 @@ impl Credentials {
         self.renounced.write(out);
         out.number(self.keys).flag(self.is_primary).flag(self.is_repaired);
         out.optional(self.position, Position::write);
-        self.root.epoch.write(out);
-        self.own.write(out.number(self.root.offset));
+        self.root.write(out);
+        self.own.write(out);
         out.list(&self.ends, Position::write).optional(self.left_at, Position::write);
     }
 
@@ -119,7 +119,7 @@ impl Credentials {
             is_primary: fields.flag()?,
             is_repaired: fields.flag()?,
             position: fields.optional(Position::read)?,
-            root: RootPosition { epoch: Id::read(fields)?, offset: fields.number()? },
+            root: RootPosition::read(fields)?,
             own: Position::read(fields)?,
             ends: fields.list(ENDS_MAX, Position::read)?,
             left_at: match fields.0 {

@@ -5,7 +5,7 @@ use ferrokit_engine::{Error, ErrorKind, Result};
 
 use super::credentials::Credentials;
 use super::fields::{FieldReader, FieldWriter};
-use super::records::{Dataset, Id, OwnStream, Position, Promotion};
+use super::records::{Dataset, Id, OwnStream, Position, Record};
 
 /// What a replica names in `REPLCONF capa`.
 pub(crate) const CAPABILITY: &str = "ferrokit";
@@ -117,9 +117,9 @@ impl<'a> FromPrimary<'a> {
         let out = &mut writer;
         match *self {
             Self::Identity(Identity { dataset, stream, allotments, ref credentials }) => {
-                dataset.id.write(out.raw(b"I"));
-                stream.id.write(out.flag(dataset.is_copy));
-                out.optional(stream.promotion, Promotion::write).string(allotments);
+                dataset.write(out.raw(b"I"));
+                stream.write(out);
+                out.string(allotments);
                 credentials.iter().for_each(|credentials| credentials.write(out));
             }
             Self::Continue(position) => position.write(out.raw(b"C")),
@@ -152,11 +152,8 @@ impl<'a> FromPrimary<'a> {
     fn read(fields: &mut FieldReader<'a>) -> Option<Self> {
         Some(match &fields.array()? {
             b"I" => Self::Identity(Identity {
-                dataset: Dataset { id: Id::read(fields)?, is_copy: fields.flag()? },
-                stream: OwnStream {
-                    id: Id::read(fields)?,
-                    promotion: fields.optional(Promotion::read)?,
-                },
+                dataset: Dataset::read(fields)?,
+                stream: OwnStream::read(fields)?,
                 allotments: fields.string()?,
                 credentials: match fields.0 {
                     [] => None,

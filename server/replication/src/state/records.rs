@@ -18,7 +18,7 @@
 
 use std::fmt::{self, Display};
 
-use ferrokit_engine::{Durability, Error, ErrorKind, Random, Result};
+use ferrokit_engine::{CommitTicket, Durability, Error, ErrorKind, Random, Result};
 use ferrokit_redis::Store;
 use ferrokit_redis::replica::POSITION_KEY;
 
@@ -178,10 +178,20 @@ pub(crate) struct ReplicaCount(pub(crate) u64);
 pub trait Record: Sized {
     const KEY: &[u8];
 
-    fn encode(&self) -> Vec<u8>;
+    fn write(&self, out: &mut FieldWriter);
+
+    fn read(fields: &mut FieldReader<'_>) -> Option<Self>;
+
+    fn encode(&self) -> Vec<u8> {
+        let mut out = FieldWriter(vec![FORMAT]);
+        self.write(&mut out);
+        out.0
+    }
 
     /// `None` for damaged bytes.
-    fn decode(bytes: &[u8]) -> Option<Self>;
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        Self::read(&mut FieldReader(bytes.strip_prefix(&[FORMAT])?))
+    }
 }
 
 /// Reads a record.
@@ -211,30 +221,27 @@ pub(super) fn default_if_damaged<T: Default>(read: Result<T>) -> Result<T> {
 
 /// Writes a record, and waits until it has the store's durability or `least`.
 pub(crate) async fn save<R: Record>(store: &Store, record: &R, least: Durability) -> Result<()> {
-    let ticket = store.set_replication_records(&[(R::KEY, Some(&record.encode()))], least).await?;
-    store.committed(ticket).await
+    store.committed(put(store, record, least).await?).await
 }
 
-fn writer() -> FieldWriter {
-    FieldWriter(vec![FORMAT])
-}
-
-fn reader(bytes: &[u8]) -> Option<FieldReader<'_>> {
-    bytes.strip_prefix(&[FORMAT]).map(FieldReader)
+/// The same without the wait.
+pub(crate) async fn put<R: Record>(
+    store: &Store,
+    record: &R,
+    least: Durability,
+) -> Result<CommitTicket> {
+    store.set_replication_records(&[(R::KEY, Some(&record.encode()))], least).await
 }
 
 impl Record for OwnStream {
     const KEY: &[u8] = b"stream";
 
-    fn encode(&self) -> Vec<u8> {
-        let mut out = writer();
-        self.id.write(&mut out);
+    fn write(&self, out: &mut FieldWriter) {
+        self.id.write(out);
         out.optional(self.promotion, Promotion::write);
-        out.0
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let fields = &mut reader(bytes)?;
+    fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
         Some(Self { id: Id::read(fields)?, promotion: fields.optional(Promotion::read)? })
     }
 }
@@ -242,15 +249,12 @@ impl Record for OwnStream {
 impl Record for Dataset {
     const KEY: &[u8] = b"dataset";
 
-    fn encode(&self) -> Vec<u8> {
-        let mut out = writer();
-        self.id.write(&mut out);
+    fn write(&self, out: &mut FieldWriter) {
+        self.id.write(out);
         out.flag(self.is_copy);
-        out.0
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let fields = &mut reader(bytes)?;
+    fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
         Some(Self { id: Id::read(fields)?, is_copy: fields.flag()? })
     }
 }
@@ -258,8 +262,7 @@ impl Record for Dataset {
 impl Record for Progress {
     const KEY: &[u8] = POSITION_KEY;
 
-    fn encode(&self) -> Vec<u8> {
-        let mut out = writer();
+    fn write(&self, out: &mut FieldWriter) {
         match *self {
             Self::Unknown => _ = out.raw(&[0]),
             Self::Ferrokit { position, root_offset, upstream } => {
@@ -271,11 +274,9 @@ impl Record for Progress {
                 out.number(offset).number(database.into());
             }
         }
-        out.0
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let fields = &mut reader(bytes)?;
+    fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
         Some(match fields.array()? {
             [0] => Self::Unknown,
             [1] => Self::Ferrokit {
@@ -296,15 +297,12 @@ impl Record for Progress {
 impl Record for Contact {
     const KEY: &[u8] = b"contact";
 
-    fn encode(&self) -> Vec<u8> {
-        let mut out = writer();
+    fn write(&self, out: &mut FieldWriter) {
         out.flag(self.is_current).number(self.heard_at_ms).number(self.directory);
         out.optional(self.redis, |redis, out| redis.stream.write(out.number(redis.offset)));
-        out.0
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let fields = &mut reader(bytes)?;
+    fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
         Some(Self {
             is_current: fields.flag()?,
             heard_at_ms: fields.number()?,
@@ -319,29 +317,24 @@ impl Record for Contact {
 impl Record for Renounced {
     const KEY: &[u8] = b"renounced";
 
-    fn encode(&self) -> Vec<u8> {
-        let mut out = writer();
-        self.0.write(&mut out);
-        out.0
+    fn write(&self, out: &mut FieldWriter) {
+        self.0.write(out);
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        Lineage::read(&mut reader(bytes)?).map(Self)
+    fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
+        Lineage::read(fields).map(Self)
     }
 }
 
 impl Record for RootPosition {
     const KEY: &[u8] = b"root";
 
-    fn encode(&self) -> Vec<u8> {
-        let mut out = writer();
-        self.epoch.write(&mut out);
+    fn write(&self, out: &mut FieldWriter) {
+        self.epoch.write(out);
         out.number(self.offset);
-        out.0
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let fields = &mut reader(bytes)?;
+    fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
         Some(Self { epoch: Id::read(fields)?, offset: fields.number()? })
     }
 }
@@ -349,14 +342,12 @@ impl Record for RootPosition {
 impl Record for ReplicaCount {
     const KEY: &[u8] = b"replicas";
 
-    fn encode(&self) -> Vec<u8> {
-        let mut out = writer();
+    fn write(&self, out: &mut FieldWriter) {
         out.number(self.0);
-        out.0
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        reader(bytes)?.number().map(Self)
+    fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
+        fields.number().map(Self)
     }
 }
 

@@ -332,27 +332,22 @@ impl Replicas {
     }
 }
 
-impl Relay for Replicas {
-    fn relay(&self, kind: Kind, channel: &[u8], text: &[u8]) {
-        self.publish(None, kind, channel, text);
-    }
-}
-
 struct TenantRelay {
     replicas: Arc<Replicas>,
-    tenant: Arc<str>,
+    /// `None` is the default one.
+    tenant: Option<Arc<str>>,
 }
 
 impl Relay for TenantRelay {
     fn relay(&self, kind: Kind, channel: &[u8], text: &[u8]) {
-        self.replicas.publish(Some(self.tenant.as_bytes()), kind, channel, text);
+        self.replicas.publish(self.tenant.as_deref().map(str::as_bytes), kind, channel, text);
     }
 }
 
 impl Replicas {
     /// Takes the messages of a tenant to the replicas.
-    pub(crate) fn relay_of(self: &Arc<Self>, tenant: &Arc<str>) -> Arc<dyn Relay> {
-        Arc::new(TenantRelay { replicas: Arc::clone(self), tenant: Arc::clone(tenant) })
+    pub(crate) fn relay_of(self: &Arc<Self>, tenant: Option<&Arc<str>>) -> Arc<dyn Relay> {
+        Arc::new(TenantRelay { replicas: Arc::clone(self), tenant: tenant.cloned() })
     }
 
     pub fn publish(&self, tenant: Option<&[u8]>, kind: Kind, channel: &[u8], text: &[u8]) {
