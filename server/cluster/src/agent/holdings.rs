@@ -8,19 +8,19 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use ferrokit_engine::{Error, ErrorKind, KeyspaceId, Result};
+use ferrokit_engine::{Error, ErrorKind, Result};
 use ferrokit_redis::transfer::{Export, Import, Unread};
-use ferrokit_redis::{ClientId, Refusal, Store, Tally};
+use ferrokit_redis::{Refusal, Store, Tally};
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::system::rounds::next_round;
 use ferrokit_server_replication::state::stream::changes_of;
-use ferrokit_slots::wire::{Holdings, Provenance, encode};
-use ferrokit_slots::{Arrival, Backlog, Departure, Precision, SlotSet, Volume};
+use ferrokit_slots::wire::{Holdings, encode};
+use ferrokit_slots::{Arrival, Backlog, Departure, SlotSet};
 use tokio::task::JoinSet;
 
 use super::tenants::{self, ArrivingTenants, DepartingTenants};
 use super::{ClusterServices, OPERATION, regions, room};
-use crate::state::slot_keys::{Listing, has_keys, holdings_of, selection};
+use crate::state::slot_keys::{Listing, has_keys, holdings_of, other_used_database, selection};
 
 /// An arrival syncs after so many bytes. A long sync would stall the writes of clients.
 const SYNC_BYTES: usize = 2 << 20;
@@ -33,22 +33,15 @@ pub(super) fn error_of(refusal: Refusal) -> Error {
 pub(super) async fn check_store(store: &Store) -> Result<()> {
     store.check_replicable()?;
     changes_of(store)?;
-    for database in (1..store.databases()).map(KeyspaceId) {
-        let mut tally = Tally::default();
-        let mut db = store.db(database, ClientId::default(), &mut tally);
-        if db.len().await.map_err(error_of)?.entries > 0
-            && db.random_key().await.map_err(error_of)?.is_some()
-        {
-            let why =
-                format!("database {} has keys, and a cluster has only database 0", database.0);
-            return Err(Error::invalid("--cluster-enabled", why));
-        }
+    if let Some(database) = other_used_database(store).await.map_err(error_of)? {
+        let why = format!("database {database} has keys, and a cluster has only database 0");
+        return Err(Error::invalid("--cluster-enabled", why));
     }
     Ok(())
 }
 
 /// Changes the record, and returns it.
-async fn change(
+pub(super) async fn change(
     services: &ClusterServices,
     change: impl FnOnce(&mut Holdings),
 ) -> Result<Holdings> {
@@ -80,23 +73,6 @@ pub(super) async fn note_owned(services: &ClusterServices, slots: &SlotSet) -> R
 pub(super) async fn follow_slots(services: &ClusterServices) -> Result<()> {
     services.store().follow_slots().await.map_err(error_of)?;
     tenants::follow_slots(services).await.map_err(error_of)
-}
-
-pub(super) async fn note_arrived(
-    services: &ClusterServices,
-    slots: &SlotSet,
-    provenances: &[Provenance],
-) -> Result<()> {
-    change(services, |record| record.seal(slots, provenances)).await.map(drop)
-}
-
-pub(super) async fn measure(
-    services: &ClusterServices,
-    slots: &SlotSet,
-    precision: Precision,
-) -> Result<Volume> {
-    let store = services.store();
-    services.state.keys.list(store, slots.clone()).await?.measure(store, precision).await
 }
 
 /// The slots that the store has owned last. A store with other keys, or of no cluster, claims all.

@@ -156,7 +156,7 @@ impl Data for Member {
     }
 
     async fn note_arrived(&self, slots: &SlotSet, provenances: &[Provenance]) -> Result<()> {
-        holdings::note_arrived(&self.services, slots, provenances).await
+        holdings::change(&self.services, |record| record.seal(slots, provenances)).await.map(drop)
     }
 
     async fn has_keys_in(&self, slots: &SlotSet) -> Result<bool> {
@@ -164,7 +164,8 @@ impl Data for Member {
     }
 
     async fn measure(&self, slots: &SlotSet, precision: Precision) -> Result<Volume> {
-        holdings::measure(&self.services, slots, precision).await
+        let store = self.services.store();
+        self.services.state.keys.list(store, slots.clone()).await?.measure(store, precision).await
     }
 
     fn lack_of_room(&self, bytes: u64) -> Option<String> {

@@ -147,15 +147,11 @@ fn forwarded(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     Ok(())
 }
 
-async fn has_keys(cx: &Context<'_>, slots: SlotSet) -> Result<bool> {
-    Ok(slot_keys::has_keys(cx.services.store(), slots).await?)
-}
-
 /// Whether this primary has keys that no other shard has.
 async fn has_own_keys(cx: &Context<'_>, mode: &Mode, view: &View) -> Result<bool> {
     let is_primary = view.map.shard_led_by(view.node).is_some();
     let elsewhere = &view.foreign - &mode.cluster()?.agent()?.kept().slots();
-    Ok(is_primary && has_keys(cx, &SlotSet::all() - &elsewhere).await?)
+    Ok(is_primary && slot_keys::has_keys(cx.services.store(), &SlotSet::all() - &elsewhere).await?)
 }
 
 async fn meet(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
@@ -248,14 +244,12 @@ async fn failover(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
 async fn forget(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     let view = view(mode)?;
     let name = cx.args.at(2);
-    match view.map.named(name).map(|server| server.node) {
-        Some(node) if node == view.node => Err(error("I tried hard but I can't forget myself...")),
-        _ => {
-            with_agent(cx, mode, async |agent| agent.forget(&shown(name)).await).await?;
-            cx.reply.ok();
-            Ok(())
-        }
+    if view.map.named(name).is_some_and(|server| server.node == view.node) {
+        return Err(error("I tried hard but I can't forget myself..."));
     }
+    with_agent(cx, mode, async |agent| agent.forget(&shown(name)).await).await?;
+    cx.reply.ok();
+    Ok(())
 }
 
 async fn recover(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
@@ -286,7 +280,10 @@ async fn reset(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     }
     // Without a majority, no failover could save the copy.
     let is_down = mode.cluster()?.gate.is_down(cx.services.monotonic());
-    if !is_down && view.map.may_have_last_copy(view.node) && has_keys(cx, SlotSet::all()).await? {
+    if !is_down
+        && view.map.may_have_last_copy(view.node)
+        && slot_keys::has_keys(cx.services.store(), SlotSet::all()).await?
+    {
         return Err(error(
             "This replica may have the last copy of its shard: start its primary, or send it CLUSTER FAILOVER FORCE",
         ));
@@ -339,7 +336,7 @@ pub(crate) async fn follow_source(
                 );
             }
         }
-        None if has_keys(cx, view.foreign.clone()).await? => {
+        None if slot_keys::has_keys(cx.services.store(), view.foreign.clone()).await? => {
             return not_allowed(
                 ": the copy has keys of other shards. Give this one the slots of its source",
             );

@@ -1,6 +1,6 @@
 //! [`Errand`]: a request in parts, and how their replies become one.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use ferrokit_module::Gather;
 use ferrokit_protocol::{Reply, parse_integer};
@@ -16,7 +16,7 @@ pub struct Errand {
     /// It may wait for as long as its client does.
     pub(crate) may_block: bool,
     /// Present if the one part goes to every shard. It then makes the reply.
-    pub(crate) gather: Mutex<Option<Gather>>,
+    pub(crate) gather: Option<Gather>,
     /// Such a part also goes to the shards without slots, whose answers do not count.
     pub(crate) reaches_empty_shards: bool,
 }
@@ -82,18 +82,7 @@ pub fn take_string<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
 
 impl Errand {
     pub fn new(parts: Vec<Part>, merge: Merge, writes: bool) -> Self {
-        Self {
-            parts,
-            merge,
-            writes,
-            may_block: false,
-            gather: Mutex::default(),
-            reaches_empty_shards: false,
-        }
-    }
-
-    pub(super) fn take_gather(&self) -> Option<Gather> {
-        self.gather.lock().unwrap_or_else(PoisonError::into_inner).take()
+        Self { parts, merge, writes, may_block: false, gather: None, reaches_empty_shards: false }
     }
 
     pub(crate) fn is_wait(&self) -> bool {

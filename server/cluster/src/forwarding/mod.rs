@@ -141,10 +141,10 @@ impl Forwarder {
     pub async fn run(
         &mut self,
         origin: &Origin<'_>,
-        errand: &Errand,
+        errand: &mut Errand,
         reply: &mut Reply,
     ) -> Result<(), Failure> {
-        if let Some(gather) = errand.take_gather() {
+        if let Some(gather) = errand.gather.take() {
             let answers = self.scatter(origin, errand).await?;
             let mark = reply.mark();
             return Ok(gather(answers, reply).await.inspect_err(|_| reply.rewind(mark))?);

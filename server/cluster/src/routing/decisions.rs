@@ -86,7 +86,7 @@ impl Demand {
 
 /// A session in cluster mode, during a batch.
 #[derive(Clone, Copy)]
-struct Decider<'r> {
+pub(super) struct Decider<'r> {
     services: &'r Services,
     routing: &'r Routing,
     session: &'r Session,
@@ -96,7 +96,7 @@ struct Decider<'r> {
 
 impl<'r> Decider<'r> {
     #[inline]
-    fn new(
+    pub(super) fn new(
         routing: &'r Routing,
         services: &'r Services,
         session: &'r Session,
@@ -110,6 +110,43 @@ impl<'r> Decider<'r> {
             session.meter.seen()
         };
         Some(Self { services, routing, session, pass, now })
+    }
+
+    /// Refuses a request that this server does not serve now.
+    #[inline]
+    pub(super) fn check(&self, request: Request<'_>) -> Outcome {
+        let demand = self.demand(request);
+        match request.origin {
+            // EXEC was routed as a whole.
+            Origin::Exec => Ok(()),
+            Origin::Script(script) => self.check_in_script(request, demand, script),
+            _ if self.pass.map.servers.is_empty()
+                && !request.entry.flags.contains(Flags::LOADING) =>
+            {
+                Err(self.for_peer(Refusal::LOADING))
+            }
+            _ if demand.has_several_slots => Err(CROSS_SLOT),
+            _ => {
+                self.session.routing.slot.set(demand.slot);
+                self.check_route(request, demand).map_err(|refusal| self.for_peer(refusal))
+            }
+        }
+    }
+
+    pub(super) fn is_held(&self, request: Request<'_>) -> bool {
+        !self.routing.cluster.gate.is_settled(self.pass, self.now)
+            && self.session.is_authenticated
+            && self.route(request, self.demand(request)) == Some(Route::Undecided)
+    }
+
+    pub(super) fn is_served(&self, request: Request<'_>) -> bool {
+        let route = self.route(request, self.demand(request));
+        matches!(route, None | Some(Route::Here | Route::OnCopy))
+    }
+
+    #[inline]
+    fn demand(&self, request: Request<'_>) -> Demand {
+        Demand::of(self.routing, self.services, self.session, request)
     }
 
     /// `None` if any server will do.
@@ -180,7 +217,7 @@ impl<'r> Decider<'r> {
     }
 
     #[inline]
-    fn check(&self, request: Request<'_>, demand: Demand) -> Outcome {
+    fn check_route(&self, request: Request<'_>, demand: Demand) -> Outcome {
         match self.route(request, demand) {
             Some(Route::Here) => self.routing.note_served(self.pass),
             // Only the primary answers for a shard.
@@ -202,7 +239,7 @@ impl<'r> Decider<'r> {
         let first = &self.session.routing.slot;
         first.set(first.get().or(demand.slot));
         let is_of_other_slot = demand.slot.is_some_and(|slot| first.get() != Some(slot));
-        let checked = self.check(request, demand);
+        let checked = self.check_route(request, demand);
         if checked.is_err() && matches!(self.route(request, demand), Some(Route::Elsewhere(_))) {
             return Err(FOREIGN_KEY);
         }
@@ -211,60 +248,4 @@ impl<'r> Decider<'r> {
         }
         checked
     }
-}
-
-/// Refuses a request that this server does not serve now.
-#[inline(never)]
-pub(super) fn check(
-    routing: &Routing,
-    services: &Services,
-    session: &Session,
-    request: Request<'_>,
-) -> Outcome {
-    let Some(decider) = Decider::new(routing, services, session, request.origin) else {
-        return Ok(());
-    };
-    let demand = Demand::of(routing, services, session, request);
-    match request.origin {
-        // EXEC was routed as a whole.
-        Origin::Exec => Ok(()),
-        Origin::Script(script) => decider.check_in_script(request, demand, script),
-        _ if decider.pass.map.servers.is_empty()
-            && !request.entry.flags.contains(Flags::LOADING) =>
-        {
-            Err(decider.for_peer(Refusal::LOADING))
-        }
-        _ if demand.has_several_slots => Err(CROSS_SLOT),
-        _ => {
-            session.routing.slot.set(demand.slot);
-            decider.check(request, demand).map_err(|refusal| decider.for_peer(refusal))
-        }
-    }
-}
-
-pub(super) fn is_held(
-    routing: &Routing,
-    services: &Services,
-    session: &Session,
-    request: Request<'_>,
-) -> bool {
-    let Some(decider) = Decider::new(routing, services, session, request.origin) else {
-        return false;
-    };
-    !decider.routing.cluster.gate.is_settled(decider.pass, decider.now)
-        && session.is_authenticated
-        && decider.route(request, Demand::of(routing, services, session, request))
-            == Some(Route::Undecided)
-}
-
-pub(super) fn is_served(
-    routing: &Routing,
-    services: &Services,
-    session: &Session,
-    request: Request<'_>,
-) -> bool {
-    let decider = Decider::new(routing, services, session, request.origin);
-    let route =
-        decider.and_then(|it| it.route(request, Demand::of(routing, services, session, request)));
-    matches!(route, None | Some(Route::Here | Route::OnCopy))
 }

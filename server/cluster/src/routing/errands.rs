@@ -1,55 +1,26 @@
 //! `cluster-forwarding`: makes an [`Errand`] of a request that would be redirected.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
 use ferrokit_module::{Flags, Gather, KeyPlace, Outcome, Reach};
 use ferrokit_protocol::Command;
 use ferrokit_redis::Refusal;
-use ferrokit_server_core::clients::client::ClientFlags;
 use ferrokit_server_core::commands::admission;
 use ferrokit_server_core::commands::blocked::Blocked;
 use ferrokit_server_core::commands::context::{Context, Request};
 use ferrokit_server_core::commands::entry::{CommandEntry, ScriptSource, Treatment};
 use ferrokit_server_core::commands::seams::{self, CROSS_SLOT, Carrier, SessionRouter};
 use ferrokit_server_core::commands::services::Services;
-use ferrokit_server_core::commands::session::{Modes, Session};
+use ferrokit_server_core::commands::session::Session;
 use ferrokit_slots::{Slot, slot_of};
 
 use super::decisions::Demand;
 use super::session::Routing;
 use crate::forwarding::errand::{Errand, Merge, Part, Target};
-use crate::parameters::ClusterSettings;
 
 const NOT_IN_TRANSACTION: Refusal = Refusal::text(
     "ERR this command asks all shards of the cluster, so a transaction or a script cannot run it",
 );
-
-/// Whether this server forwards for a session. Invalidations and messages would not come back.
-pub(super) fn is_on(services: &Services, session: &Session) -> bool {
-    // A browser cannot follow a redirection.
-    (services.settings.cluster().forwarding.get() || session.client.is_of_studio)
-        && !session.routing.is_forwarded
-        && !session.modes.intersects(Modes::TRACKING | Modes::SUBSCRIBED)
-}
-
-/// Whether a replica leaves a command for all shards to the primaries, even if there is only one.
-pub(super) fn replica_scatters(
-    routing: &Routing,
-    services: &Services,
-    session: &Session,
-    request: Request<'_>,
-) -> bool {
-    let flags = request.entry.flags;
-    // As for keys, a client whose writes are forwarded must be able to read them.
-    let needs_primary = flags.contains(Flags::WRITE)
-        || is_on(services, session) && !session.client.is(ClientFlags::READ_ONLY);
-    flags.contains(Flags::ALL_SHARDS)
-        && needs_primary
-        && routing.shard_as_replica().is_some()
-        && !session.is_queueing()
-        && !request.origin.is_in_transaction()
-}
 
 /// The shard whose primary gets a write without keys, if this server is a replica that forwards.
 pub(super) fn shard_for_write(
@@ -59,10 +30,10 @@ pub(super) fn shard_for_write(
     request: Request<'_>,
 ) -> Option<u64> {
     let shard = routing.shard_as_replica()?;
-    let is_for_primary = is_on(services, session)
+    let is_for_primary = routing.forwards(services, session)
         && admission::flags_with_queue(services, session, request).contains(Flags::WRITE)
         && !Demand::of(routing, services, session, request).has_keys()
-        && !replica_scatters(routing, services, session, request);
+        && !routing.replica_scatters(services, session, request);
     is_for_primary.then_some(shard)
 }
 
@@ -154,7 +125,7 @@ pub(super) fn scatter(
     let part = Part::new(Target::Shard(0)).with(words);
     let errand = Errand::new(vec![part], Merge::Any, cx.entry.flags.contains(Flags::WRITE));
     let reaches_empty_shards = cx.entry.treatment.contains(Treatment::ON_EMPTY_SHARDS);
-    send(routing, cx, Errand { gather: Mutex::new(Some(gather)), reaches_empty_shards, ..errand });
+    send(routing, cx, Errand { gather: Some(gather), reaches_empty_shards, ..errand });
 }
 
 fn send(routing: &mut Routing, cx: &mut Context<'_>, errand: Errand) {
@@ -265,7 +236,7 @@ pub(super) fn reach_of(routing: &Routing, cx: &Context<'_>) -> Result<Reach, Ref
         {
             Ok(Reach::Scattered)
         }
-        Some(_) if replica_scatters(routing, cx.services, cx.session, cx.request()) => {
+        Some(_) if routing.replica_scatters(cx.services, cx.session, cx.request()) => {
             Ok(Reach::Scattered)
         }
         _ => Ok(Reach::Whole),

@@ -72,8 +72,11 @@ impl Router for Clustering {
     }
 
     async fn hand_over(&self, flags: ShutdownFlags) -> bool {
-        if flags.contains(ShutdownFlags::FAILOVER) || !flags.contains(ShutdownFlags::NOW) {
-            self.step_down().await;
+        if (flags.contains(ShutdownFlags::FAILOVER) || !flags.contains(ShutdownFlags::NOW))
+            && let Ok(agent) = self.agent()
+            && let Err(error) = agent.step_down().await
+        {
+            tracing::warn!(%error, "the shard is not handed over");
         }
         let is_careful =
             flags.contains(ShutdownFlags::SAFE) && !flags.contains(ShutdownFlags::FORCE);

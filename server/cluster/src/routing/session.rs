@@ -6,17 +6,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use ferrokit_module::{Gather, Outcome, Reach};
+use ferrokit_module::{Flags, Gather, Outcome, Reach};
 use ferrokit_protocol::{Reply, SlotSet};
 use ferrokit_redis::Refusal;
+use ferrokit_server_core::clients::client::ClientFlags;
 use ferrokit_server_core::commands::context::{Context, Request};
 use ferrokit_server_core::commands::seams::{Acknowledgers, Progress, Sender, SessionRouter};
+use ferrokit_server_core::commands::session::Modes;
 use ferrokit_server_core::commands::{Services, Session};
 use ferrokit_slots::{Intent, Pass, Route, Slot, slot_of};
 
-use super::{decisions, errands};
+use super::decisions::Decider;
+use super::errands;
 use crate::forwarding::errand::Errand;
 use crate::forwarding::{Failure, Forwarder, Origin, scatter};
+use crate::parameters::ClusterSettings;
 use crate::state::{Clustering, owns};
 
 /// Views do not tell when a lease lapses or a hold ends, so a wait looks this often.
@@ -135,15 +139,18 @@ impl SessionRouter for Routing {
     }
 
     fn check(&self, services: &Services, session: &Session, request: Request<'_>) -> Outcome {
-        decisions::check(self, services, session, request)
+        let decider = Decider::new(self, services, session, request.origin);
+        decider.map_or(Ok(()), |it| it.check(request))
     }
 
     fn is_held(&self, services: &Services, session: &Session, request: Request<'_>) -> bool {
-        decisions::is_held(self, services, session, request)
+        let decider = Decider::new(self, services, session, request.origin);
+        decider.is_some_and(|it| it.is_held(request))
     }
 
     fn is_served(&self, services: &Services, session: &Session, request: Request<'_>) -> bool {
-        decisions::is_served(self, services, session, request)
+        let decider = Decider::new(self, services, session, request.origin);
+        decider.is_none_or(|it| it.is_served(request))
     }
 
     fn is_for_primary(&self, services: &Services, session: &Session, request: Request<'_>) -> bool {
@@ -156,7 +163,15 @@ impl SessionRouter for Routing {
         session: &Session,
         request: Request<'_>,
     ) -> bool {
-        errands::replica_scatters(self, services, session, request)
+        let flags = request.entry.flags;
+        // As for keys, a client whose writes are forwarded must be able to read them.
+        let needs_primary = flags.contains(Flags::WRITE)
+            || self.forwards(services, session) && !session.client.is(ClientFlags::READ_ONLY);
+        flags.contains(Flags::ALL_SHARDS)
+            && needs_primary
+            && self.shard_as_replica().is_some()
+            && !session.is_queueing()
+            && !request.origin.is_in_transaction()
     }
 
     fn serves_key(&self, session: &Session, key: &[u8]) -> bool {
@@ -191,8 +206,12 @@ impl SessionRouter for Routing {
         }))
     }
 
+    /// Invalidations and messages would not come back.
     fn forwards(&self, services: &Services, session: &Session) -> bool {
-        errands::is_on(services, session)
+        // A browser cannot follow a redirection.
+        (services.settings.cluster().forwarding.get() || session.client.is_of_studio)
+            && !session.routing.is_forwarded
+            && !session.modes.intersects(Modes::TRACKING | Modes::SUBSCRIBED)
     }
 
     fn forward(&mut self, cx: &mut Context<'_>, redirection: Refusal) -> Outcome {
@@ -223,7 +242,7 @@ impl SessionRouter for Routing {
     }
 
     async fn carry_out(&mut self, sender: &Sender, answer: &mut Reply) -> Progress {
-        let Some(errand) = self.errand.take() else { return Progress::Lost };
+        let Some(mut errand) = self.errand.take() else { return Progress::Lost };
         let Sender { services, client, .. } = sender;
         let origin = Origin {
             gate: &self.cluster.gate,
@@ -238,7 +257,7 @@ impl SessionRouter for Routing {
         let forwarder = self.forwarder.take();
         let mut forwarder =
             forwarder.unwrap_or_else(|| Box::new(Forwarder::of_client(&client.identity().name)));
-        let outcome = forwarder.run(&origin, &errand, answer).await;
+        let outcome = forwarder.run(&origin, &mut errand, answer).await;
         if errand.is_wait() && !forwarder.has_written() {
             self.forget_unawaited();
         }

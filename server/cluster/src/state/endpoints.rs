@@ -76,30 +76,25 @@ impl Announcer {
 
     /// `toward` is a host of the cluster, or empty.
     pub(crate) fn profile(&self, settings: &Settings, toward: &str) -> Profile {
+        let cluster = settings.cluster();
         let port = |announced: u64, own: u64| if announced == 0 { own } else { announced } as u32;
-        let host = match settings.cluster().announce_ip.to_text() {
+        let host = match cluster.announce_ip.to_text() {
             announced if announced.is_empty() => self.own_address(settings, toward).to_string(),
             announced => announced,
         };
         Profile {
             host,
-            port: port(
-                settings.cluster().announce_port.get_unsigned(),
-                settings.port.get_unsigned(),
-            ),
+            port: port(cluster.announce_port.get_unsigned(), settings.port.get_unsigned()),
             tls_port: port(
-                settings.cluster().announce_tls_port.get_unsigned(),
+                cluster.announce_tls_port.get_unsigned(),
                 settings.tls_port.get_unsigned(),
             ),
-            peer_port: port(
-                settings.cluster().announce_bus_port.get_unsigned(),
-                self.peer_port.into(),
-            ),
-            hostname: settings.cluster().announce_hostname.to_text(),
-            nickname: settings.cluster().announce_human_nodename.to_text(),
-            zone: settings.cluster().zone.to_text(),
-            timeout_millis: settings.cluster().node_timeout.get_unsigned(),
-            never_succeeds: settings.cluster().replica_no_failover.get(),
+            peer_port: port(cluster.announce_bus_port.get_unsigned(), self.peer_port.into()),
+            hostname: cluster.announce_hostname.to_text(),
+            nickname: cluster.announce_human_nodename.to_text(),
+            zone: cluster.zone.to_text(),
+            timeout_millis: cluster.node_timeout.get_unsigned(),
+            never_succeeds: cluster.replica_no_failover.get(),
             region_address: settings.region().announce.to_text(),
         }
     }

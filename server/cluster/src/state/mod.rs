@@ -42,12 +42,11 @@ pub struct Clustering {
     pub usage: SlotUsage,
     /// Held while the record of the store's slots is read and written.
     pub(crate) holdings_turn: tokio::sync::Mutex<()>,
-    agent: Arc<AgentCell>,
+    agent: AgentCell,
 }
 
 /// Set once the engine is open. The agent's thread owns it.
-#[derive(Default)]
-struct AgentCell(OnceLock<Weak<Agent>>);
+type AgentCell = Arc<OnceLock<Weak<Agent>>>;
 
 impl Clustering {
     pub fn new(gate: Arc<Gate>, replication: Arc<Replication>, regions: Arc<Regions>) -> Self {
@@ -65,51 +64,30 @@ impl Clustering {
 
     /// Takes the messages of a tenant to the other servers. `None` is the default tenant.
     pub(crate) fn broadcast_of(&self, tenant: Option<&Arc<str>>) -> Arc<dyn Relay> {
-        let Some(tenant) = tenant else { return Arc::clone(&self.agent) as _ };
-        Arc::new(TenantBroadcast { agent: Arc::clone(&self.agent), tenant: Arc::clone(tenant) })
+        Arc::new(TenantBroadcast { agent: Arc::clone(&self.agent), tenant: tenant.cloned() })
     }
 
     pub(crate) fn set_agent(&self, agent: &Arc<Agent>) {
-        self.agent.0.get_or_init(|| Arc::downgrade(agent));
+        self.agent.get_or_init(|| Arc::downgrade(agent));
     }
 
     pub(crate) fn agent(&self) -> Result<Arc<Agent>, Refusal> {
-        self.agent.get().ok_or(Refusal::LOADING)
-    }
-
-    /// Hands this server's shard to a replica, before the server ends.
-    pub(crate) async fn step_down(&self) {
-        if let Some(agent) = self.agent.get()
-            && let Err(error) = agent.step_down().await
-        {
-            tracing::warn!(%error, "the shard is not handed over");
-        }
-    }
-}
-
-impl AgentCell {
-    fn get(&self) -> Option<Arc<Agent>> {
-        self.0.get()?.upgrade()
-    }
-}
-
-impl Relay for AgentCell {
-    fn relay(&self, kind: Kind, channel: &[u8], text: &[u8]) {
-        if let Some(agent) = self.get() {
-            agent.publish(kind == Kind::ShardChannel, channel, text);
-        }
+        self.agent.get().and_then(Weak::upgrade).ok_or(Refusal::LOADING)
     }
 }
 
 struct TenantBroadcast {
-    agent: Arc<AgentCell>,
-    tenant: Arc<str>,
+    agent: AgentCell,
+    tenant: Option<Arc<str>>,
 }
 
 impl Relay for TenantBroadcast {
     fn relay(&self, kind: Kind, channel: &[u8], text: &[u8]) {
-        if let Some(agent) = self.agent.get() {
-            agent.publish_for(&self.tenant, kind == Kind::ShardChannel, channel, text);
+        let Some(agent) = self.agent.get().and_then(Weak::upgrade) else { return };
+        let is_sharded = kind == Kind::ShardChannel;
+        match &self.tenant {
+            Some(tenant) => agent.publish_for(tenant, is_sharded, channel, text),
+            None => agent.publish(is_sharded, channel, text),
         }
     }
 }

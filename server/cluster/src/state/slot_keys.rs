@@ -85,6 +85,18 @@ pub(crate) async fn has_own_keys(store: &Store, slots: &SlotSet) -> Result<bool>
     Ok(!is_empty && Listing::by_sweep(slots.clone()).next(store).await?.is_some())
 }
 
+/// The first database with keys beside database 0, which is the only one of a cluster.
+pub async fn other_used_database(store: &Store) -> ferrokit_redis::Result<Option<u32>> {
+    let mut tally = Tally::default();
+    for number in 1..store.databases() {
+        let mut db = store.db(KeyspaceId(number), ClientId::default(), &mut tally);
+        if db.len().await?.entries > 0 && db.random_key().await?.is_some() {
+            return Ok(Some(number));
+        }
+    }
+    Ok(None)
+}
+
 pub fn selection(slots: &SlotSet) -> Selection {
     let slots = slots.clone();
     Arc::new(move |key| slots.contains(slot_of(key)))

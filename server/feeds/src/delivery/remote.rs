@@ -46,7 +46,7 @@ impl<'r> Remote<'r> {
             words.extend(entry.fields.iter().flat_map(|(name, value)| [&**name, &**value]));
         }
         let part = Part::new(Target::Slot(slot_of(key))).with(words);
-        self.ask(&Errand::new(vec![part], Merge::Any, true)).await?;
+        self.ask(Errand::new(vec![part], Merge::Any, true)).await?;
         self.await_replicas().await
     }
 
@@ -60,7 +60,7 @@ impl<'r> Remote<'r> {
         let part = |node| Part::new(Target::Server(node)).with(words.iter().map(String::as_bytes));
         let parts = self.forwarder.written().iter().copied().map(part).collect();
         if self.forwarder.begin_wait() == Some(true) {
-            let count = self.ask(&Errand::new(parts, Merge::Wait(wanted), false)).await?;
+            let count = self.ask(Errand::new(parts, Merge::Wait(wanted), false)).await?;
             if parse_integer(&count) >= Some(wanted) {
                 return Ok(());
             }
@@ -72,7 +72,7 @@ impl<'r> Remote<'r> {
     pub(super) async fn has_passed(&mut self, parent: &Parent) -> Result<bool, Failure> {
         let words = [b"XINFO".as_slice(), b"GROUPS", &parent.part];
         let part = Part::new(Target::Slot(slot_of(&parent.part))).with(words);
-        let reply = self.run(&Errand::new(vec![part], Merge::Any, false)).await?;
+        let reply = self.run(Errand::new(vec![part], Merge::Any, false)).await?;
         if reply.starts_with(b"-ERR no such key") {
             return Ok(true);
         }
@@ -81,11 +81,11 @@ impl<'r> Remote<'r> {
     }
 
     /// Returns a reply of one line, without its type.
-    async fn ask(&mut self, errand: &Errand) -> Result<Vec<u8>, Failure> {
+    async fn ask(&mut self, errand: Errand) -> Result<Vec<u8>, Failure> {
         line_of(&self.run(errand).await?)
     }
 
-    async fn run(&mut self, errand: &Errand) -> Result<Vec<u8>, Failure> {
+    async fn run(&mut self, mut errand: Errand) -> Result<Vec<u8>, Failure> {
         let Assignment { services, definition, .. } = self.assignment;
         let origin = Origin {
             gate: &self.cluster.gate,
@@ -97,7 +97,7 @@ impl<'r> Remote<'r> {
             is_interactive: false,
         };
         let mut reply = Reply::new(origin.protocol, usize::MAX);
-        match self.forwarder.run(&origin, errand, &mut reply).await {
+        match self.forwarder.run(&origin, &mut errand, &mut reply).await {
             Ok(()) => {}
             Err(forwarding::Failure::Refused(refusal)) => return Err(refusal.into()),
             Err(forwarding::Failure::Lost) => {

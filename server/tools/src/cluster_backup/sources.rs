@@ -17,7 +17,7 @@ use ferrokit_redis::rdb::{self, Imported, LoadOptions, Loaded};
 use ferrokit_redis::records::Records;
 use ferrokit_redis::{ClientId, Store, Tally};
 use ferrokit_server_cluster::shard::holdings_of_file;
-use ferrokit_server_cluster::state::slot_keys::holdings_of;
+use ferrokit_server_cluster::state::slot_keys::{holdings_of, other_used_database};
 use ferrokit_server_core::access::rule::tenant_name;
 use ferrokit_server_core::commands::importing::{error_of, file_error};
 use ferrokit_server_core::persistence::shard_file::{ShardFields, TenantFields};
@@ -273,16 +273,11 @@ async fn describe(name: &str, store: Store, time: UnixMillis) -> Result<Source> 
 
 /// Refuses a store with keys that a cluster cannot have.
 async fn metadata_of_store(name: &str, store: &Store) -> Result<Metadata> {
-    let mut tally = Tally::default();
-    for number in 1..store.databases() {
-        let mut db = store.db(KeyspaceId(number), ClientId::default(), &mut tally);
-        if db.len().await.map_err(error_of)?.entries > 0
-            && db.random_key().await.map_err(error_of)?.is_some()
-        {
-            let why = "and a cluster has only database 0";
-            return Err(refused(format!("{name}: database {number} has keys, {why}")));
-        }
+    if let Some(number) = other_used_database(store).await.map_err(error_of)? {
+        let why = "and a cluster has only database 0";
+        return Err(refused(format!("{name}: database {number} has keys, {why}")));
     }
+    let mut tally = Tally::default();
     let records = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally).records().await;
     let libraries = store.libraries().await.map_err(error_of)?;
     let has_feeds = !store.feeds().await.map_err(error_of)?.is_empty();
