@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ferrokit_module::{Flags, Outcome};
 use ferrokit_protocol::Command;
 use ferrokit_redis::{Refusal, Result};
+use ferrokit_redis_client::Requests;
 use ferrokit_server_core::commands::blocked::Blocked;
 use ferrokit_server_core::commands::context::{Context, Origin, Request};
 use ferrokit_server_core::commands::entry::{CommandEntry, ScriptSource, Treatment};
@@ -17,7 +18,7 @@ use ferrokit_server_core::system::lock;
 
 use super::placement::{Place, check_forwarding};
 use super::{SessionRules, keys};
-use crate::upstream::errand::{Errand, Kind, Part};
+use crate::upstream::errand::{Errand, Kind};
 use crate::upstream::{Progress, Upstream};
 
 /// So many requests of a pipeline go out together. They share one time limit.
@@ -50,7 +51,7 @@ pub(super) fn try_forward(cx: &mut Context<'_>, own: &SessionRules) -> Result<bo
         return Err(Refusal::Text(text.into()));
     }
     check_forwarding(rules, upstream, cx.session, entry, args)?;
-    let part = add(services, Part::default(), entry, args);
+    let part = add(services, Requests::default(), entry, args);
     let may_block = may_block(entry, args);
     let errand = Errand {
         upstream: Arc::clone(upstream),
@@ -146,7 +147,7 @@ fn try_forward_queue(cx: &mut Context<'_>, own: &SessionRules) -> Result<bool> {
     }
     let Place::Upstream(upstream) = place else { return Ok(false) };
     let upstream = Arc::clone(upstream);
-    let mut part = Part::default();
+    let mut part = Requests::default();
     for request in requests(services, queue) {
         // The user may have lost a permission since the command was queued.
         if let Err(rejection) = admission::admit(services, session, request) {
@@ -195,7 +196,7 @@ fn send(session: &mut Session, own: &SessionRules, errand: Errand) {
 
 /// A script that this server knows is sent as its text. Repeating a request after NOSCRIPT could
 /// run it twice, because a script can give that answer itself.
-fn add(services: &Services, part: Part, entry: &CommandEntry, args: Command<'_>) -> Part {
+fn add(services: &Services, part: Requests, entry: &CommandEntry, args: Command<'_>) -> Requests {
     let digest = args.get(1).filter(|_| entry.script == Some(ScriptSource::Digest));
     let Some(script) = digest.and_then(|digest| services.scripts.cache.get(digest)) else {
         return part.with(args.from(0));

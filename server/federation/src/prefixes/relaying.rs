@@ -34,7 +34,7 @@ pub(super) async fn relay_portion(
         database: origin.database.0,
         reply_bytes_max: services.limits.output_hard_bytes,
     };
-    let relay = forwarder.relay(&sender, &errand.upstream, &errand, &mut progress, answer);
+    let relay = forwarder.relay(&sender, &errand, &mut progress, answer);
     let failure = if errand.may_block {
         let waiting = Waiting::begin(client, &Blocked::by(None));
         // The link ends with the wait here, which ends the wait there too.

@@ -8,8 +8,8 @@ use super::Upstream;
 
 pub(crate) struct Errand {
     pub(crate) upstream: Arc<Upstream>,
-    /// Each has its own reply.
-    pub parts: Vec<Part>,
+    /// Each has its own reply: that of its last command.
+    pub parts: Vec<Requests>,
     pub kind: Kind,
     pub(crate) writes: bool,
     /// It may wait for as long as its client does.
@@ -26,6 +26,3 @@ pub(crate) enum Kind {
     /// The one part is a transaction.
     Exec,
 }
-
-/// Commands, of which the reply of the last one counts.
-pub(crate) type Part = Requests;

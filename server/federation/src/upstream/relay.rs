@@ -86,17 +86,17 @@ impl Forwarder {
     pub(crate) async fn relay(
         &mut self,
         sender: &Sender<'_>,
-        upstream: &Arc<Upstream>,
         errand: &Errand,
         progress: &mut Progress,
         reply: &mut Reply,
     ) -> Option<(String, u64)> {
+        let upstream = &errand.upstream;
         if !progress.has_more() {
             self.has_written_upstream |= errand.writes;
             upstream.health.requests.fetch_add(errand.parts.len() as u64, Ordering::Relaxed);
         }
         let mut replies = Vec::new();
-        let outcome = self.relay_into(sender, upstream, errand, progress, &mut replies).await;
+        let outcome = self.relay_into(sender, errand, progress, &mut replies).await;
         progress.answered += replies.len();
         for answer in replies {
             match REDIRECTIONS.iter().any(|start| answer.starts_with(start)) {
@@ -115,7 +115,6 @@ impl Forwarder {
     async fn relay_into(
         &mut self,
         sender: &Sender<'_>,
-        upstream: &Arc<Upstream>,
         errand: &Errand,
         progress: &mut Progress,
         replies: &mut Vec<Vec<u8>>,
@@ -123,7 +122,7 @@ impl Forwarder {
         let in_loop = || Fault::Refused("it has made too many hops; the routes form a loop".into());
         let hops = self.hops.next().ok_or_else(in_loop)?;
         let mode = Mode { protocol: sender.protocol, database: sender.database, hops };
-        let trip = Trip { sender, upstream, errand, mode };
+        let trip = Trip { sender, upstream: &errand.upstream, errand, mode };
         match errand.kind {
             Kind::Watch => replies.push(trip.watch(&mut self.upstream_watch).await?),
             Kind::Exec => replies.push(trip.exec(self.upstream_watch.take()).await?),
