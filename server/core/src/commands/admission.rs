@@ -343,10 +343,7 @@ pub fn is_undecided(
 ) -> bool {
     session.routing.is_on
         && lookup.is_ok_and(|entry| {
-            session.routing.is_held(
-                services,
-                session,
-                Request { entry, args, origin: Origin::Client },
-            )
+            let request = Request { entry, args, origin: Origin::Client };
+            session.routing.is_held(services, session, request)
         })
 }

@@ -42,14 +42,8 @@ pub(super) fn suspend(cx: &mut Context<'_>, wait: Wait) {
         Wait::Work(_) => None,
     };
     let request = SuspendedRequest { number: cx.entry.number, args: cx.args.to_owned() };
-    cx.session.blocked = Some(Box::new(Blocked {
-        timeout,
-        reply: None,
-        is_answered: true,
-        retry: None,
-        errand: None,
-        suspension: Some(Suspension { request, wait }),
-    }));
+    let suspension = Some(Suspension { request, wait });
+    cx.session.blocked = Some(Box::new(Blocked { timeout, suspension, ..Blocked::by(None) }));
 }
 
 impl SuspendedRequest {

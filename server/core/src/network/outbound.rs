@@ -1,13 +1,15 @@
 //! [`Link`]: a connection to another server, whose replies are single lines. MIGRATE uses it.
 
 use std::io::{ErrorKind, Result};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ferrokit_redis_client::{Connection, Decoder, Login, Value, within};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
+
+use crate::system::lock;
 
 /// As in Redis, so many links are kept for so long after their last use.
 const IDLE_LINKS_MAX: usize = 64;
@@ -79,12 +81,12 @@ struct Idle {
 
 impl IdleLinks {
     pub(crate) fn count(&self) -> usize {
-        self.idle().links.len()
+        lock(&self.0).links.len()
     }
 
     /// The other side may have closed the link meanwhile.
     pub(crate) fn take(&self, destination: &Destination, patience: Duration) -> Option<Link> {
-        let mut idle = self.idle();
+        let mut idle = lock(&self.0);
         let index = idle.links.iter().rposition(|(other, ..)| other == destination)?;
         let (_, stream, _) = idle.links.remove(index);
         Some(Link::new(TcpStream::from_std(stream).ok()?, patience))
@@ -96,7 +98,7 @@ impl IdleLinks {
             return;
         }
         let Ok(stream) = link.connection.stream.into_std() else { return };
-        let mut idle = self.idle();
+        let mut idle = lock(&self.0);
         if idle.links.len() == IDLE_LINKS_MAX {
             idle.links.remove(0);
         }
@@ -109,16 +111,12 @@ impl IdleLinks {
     async fn close_old_ones(self) {
         loop {
             tokio::time::sleep(LOOK_FOR_IDLE_EVERY).await;
-            let mut idle = self.idle();
+            let mut idle = lock(&self.0);
             idle.links.retain(|(.., used_at)| used_at.elapsed() < IDLE_TIME_MAX);
             if idle.links.is_empty() {
                 idle.is_watched = false;
                 return;
             }
         }
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Idle> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -10,7 +10,7 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ferrokit_engine::{Durability, Error, KvEngine, Result};
@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use super::checkpoints::{CheckpointName, unmark};
 use crate::configuration::settings::Settings;
 use crate::configuration::settings::list::SavePoint;
+use crate::system::lock;
 use crate::system::pool::{Lane, Pool, Task};
 
 /// Seconds before a failed save is tried again.
@@ -74,27 +75,14 @@ pub(crate) struct History {
     pub(crate) failures: u64,
 }
 
-/// How a save has ended.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
-    Complete,
-    Failed,
-}
-
-impl End {
-    fn of(error: Option<&Error>) -> Self {
-        if error.is_none() { Self::Complete } else { Self::Failed }
-    }
-}
-
 impl History {
     fn begin(&mut self, now: Duration) {
         self.running_since = Some(now);
     }
 
-    fn end(&mut self, now: Duration, end: End) {
+    fn end(&mut self, now: Duration, error: Option<&Error>) {
         self.last = self.running_since.take().map(|since| now.saturating_sub(since));
-        if end == End::Complete {
+        if error.is_none() {
             self.completed += 1;
             self.failures = 0;
         } else {
@@ -159,12 +147,12 @@ impl Saves {
 
     /// Whether a rewrite of the log follows the running save.
     pub(crate) fn is_rewrite_scheduled(&self) -> bool {
-        self.state().is_rewrite_scheduled
+        lock(&self.state).is_rewrite_scheduled
     }
 
     /// The histories of saves and of rewrites.
     pub(crate) fn histories(&self) -> (History, History) {
-        let state = self.state();
+        let state = lock(&self.state);
         (state.saves, state.rewrites)
     }
 
@@ -198,21 +186,20 @@ impl Saves {
     pub(crate) fn start_log(self: &Arc<Self>, settings: &Settings, changes: u64) {
         if self.has_unlogged.load(Ordering::Relaxed) {
             if self.begin(Purpose::Rewrite, settings, changes).is_err() {
-                self.state().is_rewrite_scheduled = true;
+                lock(&self.state).is_rewrite_scheduled = true;
             }
             return;
         }
         if self.is_log_starting.swap(true, Ordering::Relaxed) {
             return;
         }
-        self.state().rewrites.begin(self.host.env.clock.monotonic());
+        lock(&self.state).rewrites.begin(self.host.env.clock.monotonic());
         let saves = Arc::clone(self);
         let work = move |_| {
             let outcome = saves.host.wait(saves.engine.sync(Durability::Synced));
-            saves
-                .state()
+            lock(&saves.state)
                 .rewrites
-                .end(saves.host.env.clock.monotonic(), End::of(outcome.as_ref().err()));
+                .end(saves.host.env.clock.monotonic(), outcome.as_ref().err());
             match outcome {
                 Ok(()) => tracing::info!("appendonly: all data is in the log and on the device"),
                 Err(error) => tracing::error!(%error, "appendonly: the log is not on the device"),
@@ -221,7 +208,7 @@ impl Saves {
         };
         if let Err(error) = self.pool.spawn_blocking(SAVES, work).map(Task::detach) {
             tracing::error!(%error, "appendonly: no thread to bring the log to the device");
-            self.state().rewrites.end(self.host.env.clock.monotonic(), End::Failed);
+            lock(&self.state).rewrites.end(self.host.env.clock.monotonic(), Some(&error));
             self.is_log_starting.store(false, Ordering::Relaxed);
         }
     }
@@ -238,7 +225,7 @@ impl Saves {
         settings: &Settings,
         changes: u64,
     ) -> std::result::Result<Outcome, Purpose> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if let Some(running) = state.running {
             return Err(running);
         }
@@ -261,24 +248,24 @@ impl Saves {
         if let Err(error) = self.pool.spawn_blocking(SAVES, work).map(Task::detach) {
             tracing::error!(%error, "no thread for a checkpoint");
             state.running = None;
-            state.history_of(purpose).end(self.host.env.clock.monotonic(), End::Failed);
+            state.history_of(purpose).end(self.host.env.clock.monotonic(), Some(&error));
         }
         Ok(receiver)
     }
 
     /// Schedules a checkpoint after the running save.
     pub(crate) fn schedule(&self) {
-        self.state().is_scheduled = true;
+        lock(&self.state).is_scheduled = true;
     }
 
     /// Drops the scheduled checkpoint, and returns whether there was one.
     pub(crate) fn unschedule(&self) -> bool {
-        std::mem::take(&mut self.state().is_scheduled)
+        std::mem::take(&mut lock(&self.state).is_scheduled)
     }
 
     /// The purpose of the running save.
     pub(crate) fn running(&self) -> Option<Purpose> {
-        self.state().running
+        lock(&self.state).running
     }
 
     /// Begins a save that is scheduled or due. It is called every second.
@@ -295,7 +282,7 @@ impl Saves {
             self.tell_unable();
         }
         let due = {
-            let state = self.state();
+            let state = lock(&self.state);
             let may_retry = now.saturating_sub(state.failed_at) >= RETRY_SECS;
             match state.running {
                 Some(_) => None,
@@ -386,9 +373,9 @@ impl Saves {
 
     fn note(&self, purpose: Purpose, changes: u64, error: Option<&Error>) {
         let now = self.host.env.clock.now().0 / 1000;
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.running = None;
-        state.history_of(purpose).end(self.host.env.clock.monotonic(), End::of(error));
+        state.history_of(purpose).end(self.host.env.clock.monotonic(), error);
         match error {
             Some(error) => {
                 state.failed_at = now;
@@ -404,9 +391,5 @@ impl Saves {
         if purpose != Purpose::Rewrite {
             self.has_failed.store(error.is_some(), Ordering::Relaxed);
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

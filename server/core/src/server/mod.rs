@@ -6,7 +6,7 @@ pub mod program;
 pub mod supervisor;
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -25,9 +25,9 @@ use crate::network::listening::{Listening, takes_free_port};
 use crate::persistence::frozen::{COPIES, SEEDS};
 use crate::persistence::opening::{Opening, Wrap};
 use crate::persistence::setups::take_setups;
-use crate::system::allocator;
 use crate::system::descriptors::clients_within_descriptors;
 use crate::system::pool::{Lane, Stop, Task};
+use crate::system::{allocator, lock};
 use crate::workers;
 use crate::workers::placement::Placement;
 
@@ -150,7 +150,7 @@ impl Server {
     /// # Errors
     /// Those of the engine's opening; `Unsupported` for a durability it cannot give.
     pub async fn opened(&self) -> Result<()> {
-        let opened = self.opened.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let opened = lock(&self.opened).take();
         let Some(opened) = opened else { return Ok(()) };
         opened.await.unwrap_or_else(|_| {
             let why = std::io::Error::other("the thread that opens the engine panicked");

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 
 use ferrokit_redis::Tally;
 
 use super::sample::Sample;
 use super::{Histogram, TimedCalls};
+use crate::system::lock;
 
 /// A counter that one thread adds to and any thread reads.
 #[derive(Debug, Default)]
@@ -133,7 +134,7 @@ impl WorkerStats {
     pub fn count_errors(&self, text: &str, errors: u64) {
         self.errors.add(errors);
         let code = text.split([' ', '\r', '\n']).next().unwrap_or_default();
-        let mut by_code = self.errors_by_code.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_code = lock(&self.errors_by_code);
         if let Some(count) = by_code.get_mut(code) {
             *count += errors;
         } else {
@@ -144,7 +145,7 @@ impl WorkerStats {
 
     /// Adds the errors by their code to `sums`.
     pub(crate) fn add_errors_to(&self, sums: &mut BTreeMap<String, u64>) {
-        let by_code = self.errors_by_code.lock().unwrap_or_else(PoisonError::into_inner);
+        let by_code = lock(&self.errors_by_code);
         for (code, count) in &*by_code {
             *sums.entry(code.clone()).or_default() += count;
         }
@@ -188,7 +189,7 @@ impl WorkerStats {
         }
         self.denials.iter().for_each(|counter| counter.set(0));
         self.by_command.iter().for_each(CommandStats::reset);
-        self.errors_by_code.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        lock(&self.errors_by_code).clear();
     }
 }
 

@@ -2,7 +2,9 @@
 //! command.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
+
+use crate::system::lock;
 
 /// Samples kept of an event.
 const SAMPLES_MAX: usize = 160;
@@ -29,7 +31,7 @@ pub(crate) struct LatencyMonitor(Mutex<BTreeMap<&'static str, Series>>);
 
 impl LatencyMonitor {
     pub(crate) fn add(&self, event: &'static str, at_secs: u64, millis: u64) {
-        let mut events = self.lock();
+        let mut events = lock(&self.0);
         let series = events.entry(event).or_default();
         series.longest_millis = series.longest_millis.max(millis);
         match series.samples.back_mut() {
@@ -46,27 +48,23 @@ impl LatencyMonitor {
     /// The series of an event, whose name may be in any case.
     pub(crate) fn series(&self, event: &[u8]) -> Option<(&'static str, Series)> {
         let is_it = |name: &str| event.eq_ignore_ascii_case(name.as_bytes());
-        let events = self.lock();
+        let events = lock(&self.0);
         let found = events.iter().find(|(name, _)| is_it(name));
         found.map(|(name, series)| (*name, series.clone()))
     }
 
     pub(crate) fn all(&self) -> Vec<(&'static str, Series)> {
-        self.lock().iter().map(|(name, series)| (*name, series.clone())).collect()
+        lock(&self.0).iter().map(|(name, series)| (*name, series.clone())).collect()
     }
 
     /// Forgets an event, or all. Returns how many there were.
     pub(crate) fn reset(&self, event: Option<&[u8]>) -> usize {
-        let mut events = self.lock();
+        let mut events = lock(&self.0);
         let before = events.len();
         events.retain(|name, _| {
             event.is_some_and(|event| !event.eq_ignore_ascii_case(name.as_bytes()))
         });
         before - events.len()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, Series>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,9 +1,11 @@
 //! [`SlowLog`]: the last slow commands, or those with a large request or reply.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use ferrokit_protocol::Command;
+
+use crate::system::lock;
 
 /// The most arguments of an entry. The last one then tells how many are missing.
 const ARGUMENTS_MAX: usize = 32;
@@ -36,7 +38,7 @@ struct Entries {
 impl SlowLog {
     /// Adds a command and assigns its id. At most `len_max` commands are kept.
     pub(crate) fn push(&self, command: SlowCommand, len_max: usize) {
-        let mut entries = self.lock();
+        let mut entries = lock(&self.0);
         let id = entries.next_id;
         entries.next_id += 1;
         entries.newest_first.push_front(SlowCommand { id, ..command });
@@ -44,20 +46,16 @@ impl SlowLog {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.lock().newest_first.len()
+        lock(&self.0).newest_first.len()
     }
 
     pub(crate) fn clear(&self) {
-        self.lock().newest_first.clear();
+        lock(&self.0).newest_first.clear();
     }
 
     /// The newest entries.
     pub(crate) fn newest(&self, count: usize) -> Vec<SlowCommand> {
-        self.lock().newest_first.iter().take(count).cloned().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).newest_first.iter().take(count).cloned().collect()
     }
 }
 

@@ -95,15 +95,8 @@ async fn swap_db(cx: &mut Context<'_>) -> Outcome {
 
 /// Accepts ASYNC and SYNC, which make no difference: an engine empties a keyspace in constant time.
 fn check_flush_option(cx: &Context<'_>) -> Result<(), Refusal> {
-    match (cx.args.get(1), cx.args.len()) {
-        (None, _) => Ok(()),
-        (Some(option), 2)
-            if option.eq_ignore_ascii_case(b"async") || option.eq_ignore_ascii_case(b"sync") =>
-        {
-            Ok(())
-        }
-        _ => Err(Refusal::SYNTAX),
-    }
+    let has_option = cx.args.is(1, "async") || cx.args.is(1, "sync");
+    if cx.args.len() == 1 + usize::from(has_option) { Ok(()) } else { Err(Refusal::SYNTAX) }
 }
 
 async fn flush_db(cx: &mut Context<'_>) -> Outcome {

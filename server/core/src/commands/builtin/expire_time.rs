@@ -70,7 +70,7 @@ pub(super) fn any(
     Ok(UnixMillis(u64::try_from(millis).unwrap_or(0)))
 }
 
-fn invalid(command: &str) -> Refusal {
+pub(super) fn invalid(command: &str) -> Refusal {
     Refusal::Text(format!("ERR invalid expire time in '{command}' command").into())
 }
 

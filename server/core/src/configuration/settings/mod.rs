@@ -45,7 +45,7 @@ pub mod value;
 pub(crate) mod words;
 
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use ferrokit_engine::{Error, Result};
 use ferrokit_protocol::ParseLimits;
@@ -56,6 +56,7 @@ use self::choices::{Access, Io};
 use self::list::SavePoints;
 use self::user_lines::UserLines;
 use self::value::{ParameterValue, Problem};
+use crate::system::lock;
 
 pub use parameters::Values;
 pub(crate) use rewrite::Added;
@@ -166,7 +167,7 @@ impl Settings {
         let configured = self.show(row);
         self.set(name, value)?;
         let resolved = Resolved { name: row.name, configured, actual: self.show(row) };
-        self.resolved.lock().unwrap_or_else(PoisonError::into_inner).push(resolved);
+        lock(&self.resolved).push(resolved);
         Ok(())
     }
 
@@ -188,7 +189,7 @@ impl Settings {
             return Vec::new();
         }
         let value = self.show(row);
-        let resolved = self.resolved.lock().unwrap_or_else(PoisonError::into_inner);
+        let resolved = lock(&self.resolved);
         let same = resolved.iter().find(|it| it.name == row.name && it.actual == value);
         same.map_or(value, |it| it.configured.clone())
     }
@@ -196,7 +197,7 @@ impl Settings {
     /// Whether the server chose the current value.
     fn is_server_chosen(&self, row: &Row) -> bool {
         let value = self.show(row);
-        let resolved = self.resolved.lock().unwrap_or_else(PoisonError::into_inner);
+        let resolved = lock(&self.resolved);
         self.follows_log(row) || resolved.iter().any(|it| it.name == row.name && it.actual == value)
     }
 
@@ -305,7 +306,7 @@ impl Settings {
         changes: &[(&'static Row, &[u8])],
         apply: &Apply<'_>,
     ) -> Result<(), Refused> {
-        let _one_at_a_time = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = lock(&self.changing);
         let refused = |row: &Row, problem| Refused { name: row.name.to_owned(), problem };
         for (row, value) in changes {
             let parameter = (row.value)(self);
@@ -343,7 +344,7 @@ impl Settings {
 
     /// Runs `act` while CONFIG SET waits.
     pub(crate) fn while_unchanged<T>(&self, act: impl FnOnce() -> T) -> T {
-        let _one_at_a_time = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = lock(&self.changing);
         act()
     }
 

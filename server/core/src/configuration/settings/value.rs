@@ -4,6 +4,7 @@
 //! It is read without a lock: commands do a relaxed load.
 
 use std::borrow::Cow;
+use std::fmt::Display;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, Ordering};
@@ -85,6 +86,13 @@ pub(super) fn only<'w>(words: &[&'w [u8]]) -> Result<&'w [u8], Problem> {
     }
 }
 
+fn between<T: PartialOrd + Display>(value: T, min: T, max: T) -> Result<T, Problem> {
+    if value < min || value > max {
+        return Err(format!("argument must be between {min} and {max} inclusive").into());
+    }
+    Ok(value)
+}
+
 /// Yes or no.
 pub struct Switch(AtomicBool);
 
@@ -153,12 +161,7 @@ impl TypedValue for Number {
     fn parse(&self, words: &[&[u8]]) -> Result<i64, Problem> {
         let value =
             parse_integer(only(words)?).ok_or("argument couldn't be parsed into an integer")?;
-        if value < self.min || value > self.max {
-            let min = self.min;
-            let max = self.max;
-            return Err(format!("argument must be between {min} and {max} inclusive").into());
-        }
-        Ok(value)
+        between(value, self.min, self.max)
     }
 
     fn store(&self, value: i64) {
@@ -229,12 +232,7 @@ impl TypedValue for Memory {
 
     fn parse(&self, words: &[&[u8]]) -> Result<u64, Problem> {
         let value = memory_bytes(only(words)?).ok_or("argument must be a memory value")?;
-        if value < self.min || value > self.max {
-            let min = self.min;
-            let max = self.max;
-            return Err(format!("argument must be between {min} and {max} inclusive").into());
-        }
-        Ok(value)
+        between(value, self.min, self.max)
     }
 
     fn store(&self, value: u64) {

@@ -57,7 +57,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("5.0.0");
     group
         .scoped(Scope::Server)
-        .immediate("client|no-evict", Exactly(3), no_evict)
+        .immediate("client|no-evict", Exactly(3), |cx| switch(cx, ClientFlags::NO_EVICT))
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Exempts this connection from being cut off when clients take too much memory.")
         .arguments("enabled(on=ON|off=OFF)")
@@ -65,7 +65,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("7.0.0");
     group
         .scoped(Scope::Tenant)
-        .immediate("client|no-touch", Exactly(3), no_touch)
+        .immediate("client|no-touch", Exactly(3), |cx| switch(cx, ClientFlags::NO_TOUCH))
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Keeps the commands of this connection from counting as uses of their keys.")
         .arguments("enabled(on=ON|off=OFF)")
@@ -166,25 +166,14 @@ fn id(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-/// ON or OFF, as the last argument.
-fn on_or_off(cx: &Context<'_>) -> Result<bool, Refusal> {
-    match cx.args.at(2).to_ascii_lowercase().as_slice() {
-        b"on" => Ok(true),
-        b"off" => Ok(false),
-        _ => Err(Refusal::SYNTAX),
-    }
-}
-
-fn no_evict(cx: &mut Context<'_>) -> Outcome {
-    let is_on = on_or_off(cx)?;
-    cx.session.client.set_flag(ClientFlags::NO_EVICT, is_on);
-    cx.reply.ok();
-    Ok(())
-}
-
-fn no_touch(cx: &mut Context<'_>) -> Outcome {
-    let is_on = on_or_off(cx)?;
-    cx.session.client.set_flag(ClientFlags::NO_TOUCH, is_on);
+/// Sets or clears a flag of the client, by ON or OFF as the last argument.
+fn switch(cx: &mut Context<'_>, flag: ClientFlags) -> Outcome {
+    let is_on = match cx.args.at(2).to_ascii_lowercase().as_slice() {
+        b"on" => true,
+        b"off" => false,
+        _ => return Err(Refusal::SYNTAX),
+    };
+    cx.session.client.set_flag(flag, is_on);
     cx.reply.ok();
     Ok(())
 }

@@ -181,8 +181,7 @@ fn time(cx: &Context<'_>, index: usize, unit: Unit) -> Result<UnixMillis> {
     let at = expire_time::any(number, unit, cx.db.timestamp(), cx.entry.name)?;
     // Valkey takes later times, and passes them on.
     if at > TIME_MAX && !cx.session.modes.contains(Modes::APPLIES) {
-        let text = format!("ERR invalid expire time in '{}' command", cx.entry.name);
-        return Err(Refusal::Text(text.into()));
+        return Err(expire_time::invalid(cx.entry.name));
     }
     Ok(at)
 }
