@@ -2,9 +2,10 @@
 
 use ferrokit_module::{Outcome, Reach};
 use ferrokit_protocol::Reply;
-use ferrokit_redis::Result;
+use ferrokit_redis::{Result, Store};
 
 use super::context::Context;
+use crate::system::BoxFuture;
 
 /// Makes the reply from the answers of the shards.
 pub type Gather = fn(Vec<Vec<u8>>, &mut Reply) -> Outcome;
@@ -26,9 +27,7 @@ pub async fn on_all_shards(
     }
     // A lag and the position `$` must cover the changes that are still on their way to a feed.
     if !cx.origin.is_in_transaction() && cx.services.takes_write_of(None) {
-        // The job of the feeds reports a failure.
-        _ = cx.services.store().follow_slots().await;
-        _ = cx.services.store().relay_changes().await;
+        catch_up(cx.services.store()).await;
     }
     let answer = answer(cx).await?;
     if reach != Reach::Part {
@@ -37,4 +36,12 @@ pub async fn on_all_shards(
     cx.session.routing.begin_answer(cx.reply);
     cx.reply.bulk(&answer);
     Ok(())
+}
+
+fn catch_up(store: &Store) -> BoxFuture<'_, ()> {
+    Box::pin(async {
+        // The job of the feeds reports a failure.
+        _ = store.follow_slots().await;
+        _ = store.relay_changes().await;
+    })
 }

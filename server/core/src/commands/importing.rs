@@ -3,6 +3,7 @@
 use std::io::BufRead;
 
 use ferrokit_engine::{Error, ErrorKind, KeyspaceId, Result};
+use ferrokit_primitives::compiled_once;
 use ferrokit_redis::rdb::{self, LoadOptions, Loaded, Progress, RdbError};
 use ferrokit_redis::transfer::Selection;
 use ferrokit_redis::{ClientId, Refusal, Store, Tally};
@@ -116,25 +117,27 @@ impl Import<'_> {
 }
 
 /// Gives a store the definitions in `fields`, and those of the indexes that a file of Redis had.
-pub async fn store_definitions(
+pub fn store_definitions(
     store: &Store,
     loaded: &Loaded,
     fields: ShardFields,
-) -> Result<(), Refusal> {
-    match store.adopt_feeds(&fields.feeds).await {
-        Err(Refusal::Engine(error)) if error.kind() == ErrorKind::Unsupported => {
-            tracing::warn!(%error, "the feeds become plain streams");
+) -> impl Future<Output = Result<(), Refusal>> {
+    compiled_once(async move {
+        match store.adopt_feeds(&fields.feeds).await {
+            Err(Refusal::Engine(error)) if error.kind() == ErrorKind::Unsupported => {
+                tracing::warn!(%error, "the feeds become plain streams");
+            }
+            adopted => adopted?,
         }
-        adopted => adopted?,
-    }
-    let imported = rdb::import_module_data(store, loaded, fields.records);
-    imported.omissions.iter().for_each(|omission| tracing::warn!("{omission}"));
-    if imported.records.is_empty() {
-        return Ok(());
-    }
-    let mut tally = Tally::default();
-    let mut db = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally);
-    db.set_records(&imported.records).await
+        let imported = rdb::import_module_data(store, loaded, fields.records);
+        imported.omissions.iter().for_each(|omission| tracing::warn!("{omission}"));
+        if imported.records.is_empty() {
+            return Ok(());
+        }
+        let mut tally = Tally::default();
+        let mut db = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally);
+        db.set_records(&imported.records).await
+    })
 }
 
 /// The error of a load or a save of the file with this name.

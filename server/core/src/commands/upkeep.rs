@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ferrokit_module::{JobBody, Jobs};
+use ferrokit_primitives::compiled_once;
 
 use super::services::Services;
 
@@ -10,10 +11,12 @@ use super::services::Services;
 const EXPIRY_BUDGET: usize = 500;
 
 impl Services {
-    pub async fn run_expiry_step(&self) {
-        if let Err(refusal) = self.store().run_expiry_cycle(EXPIRY_BUDGET).await {
-            tracing::debug!(%refusal, "a step of the expiry cycle failed");
-        }
+    pub fn run_expiry_step(&self) -> impl Future<Output = ()> {
+        compiled_once(async move {
+            if let Err(refusal) = self.store().run_expiry_cycle(EXPIRY_BUDGET).await {
+                tracing::debug!(%refusal, "a step of the expiry cycle failed");
+            }
+        })
     }
 
     /// The jobs may write what a client could.

@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 
 use crate::configuration::settings::Settings;
 use crate::network::tls;
+use crate::system::BoxFuture;
 
 pub const GREETING_BYTES_MAX: usize = 16 << 10;
 /// Without probes, a command could wait for ever on a link that a restarted machine has forgotten.
@@ -25,21 +26,26 @@ pub struct Endpoint<'e> {
     pub tls_name: Option<&'e ServerName<'static>>,
 }
 
-pub async fn connect(settings: &Settings, endpoint: Endpoint<'_>) -> io::Result<Connection> {
-    let socket = TcpStream::connect((endpoint.host, endpoint.port)).await?;
-    socket.set_nodelay(true)?;
-    SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_TIME))?;
-    let stream: Box<dyn Stream> = if endpoint.uses_tls {
-        let stream = tls::connect_over(socket, settings, endpoint.host).await?;
-        if let Some(name) = endpoint.tls_name {
-            check_name(stream.get_ref().1, name).map_err(io::Error::other)?;
-        }
-        Box::new(stream)
-    } else {
-        Box::new(socket)
-    };
-    // A script can answer with a line of any length, so only whole replies have a limit.
-    Ok(Connection { stream, decoder: Decoder::new(usize::MAX) })
+pub fn connect<'a>(
+    settings: &'a Settings,
+    endpoint: Endpoint<'a>,
+) -> BoxFuture<'a, io::Result<Connection>> {
+    Box::pin(async move {
+        let socket = TcpStream::connect((endpoint.host, endpoint.port)).await?;
+        socket.set_nodelay(true)?;
+        SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_TIME))?;
+        let stream: Box<dyn Stream> = if endpoint.uses_tls {
+            let stream = tls::connect_over(socket, settings, endpoint.host).await?;
+            if let Some(name) = endpoint.tls_name {
+                check_name(stream.get_ref().1, name).map_err(io::Error::other)?;
+            }
+            Box::new(stream)
+        } else {
+            Box::new(socket)
+        };
+        // A script can answer with a line of any length, so only whole replies have a limit.
+        Ok(Connection { stream, decoder: Decoder::new(usize::MAX) })
+    })
 }
 
 fn check_name(

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use ferrokit_engine::Inventory;
 use ferrokit_engine::eviction::{AccessTable, Budget, Cache, Evictor, Slice, Stop, Tolerance};
+use ferrokit_primitives::compiled_once;
 use ferrokit_redis::eviction::{EvictionPolicy, EvictionStep};
 use ferrokit_redis::{Refusal, Tally};
 
@@ -223,28 +224,30 @@ impl Persistence {
     }
 
     /// Evicts keys until the data is within its limit, or as many as may be without others waiting.
-    pub async fn evict_surplus(&self, tally: &mut Tally) {
-        if let Err(error) = self.count_data().await {
-            tracing::warn!(%error, "the data cannot be counted for maxmemory");
-        }
-        if self.settings.maxmemory_policy.get() == EvictionPolicy::NoEviction {
-            return;
-        }
-        for round in 0..EVICTIONS_AT_ONCE_MAX {
-            if self.is_within_data_limit() {
+    pub fn evict_surplus(&self, tally: &mut Tally) -> impl Future<Output = ()> {
+        compiled_once(async move {
+            if let Err(error) = self.count_data().await {
+                tracing::warn!(%error, "the data cannot be counted for maxmemory");
+            }
+            if self.settings.maxmemory_policy.get() == EvictionPolicy::NoEviction {
                 return;
             }
-            match self.evict_for_a_while(Evicting::Idly, tally).await {
-                Ok(true) => {}
-                // The next look, a tenth of a second later, begins another search.
-                Ok(false) => return,
-                Err(refusal) => return tracing::debug!(%refusal, "nothing is evicted"),
+            for round in 0..EVICTIONS_AT_ONCE_MAX {
+                if self.is_within_data_limit() {
+                    return;
+                }
+                match self.evict_for_a_while(Evicting::Idly, tally).await {
+                    Ok(true) => {}
+                    // The next look, a tenth of a second later, begins another search.
+                    Ok(false) => return,
+                    Err(refusal) => return tracing::debug!(%refusal, "nothing is evicted"),
+                }
+                if self.is_exhausted() && round >= SEARCHES_AT_ONCE_MAX {
+                    return;
+                }
+                crate::system::rounds::next_round().await;
             }
-            if self.is_exhausted() && round >= SEARCHES_AT_ONCE_MAX {
-                return;
-            }
-            crate::system::rounds::next_round().await;
-        }
+        })
     }
 
     /// Whether commands that need memory are refused. A cache that evicts takes them.

@@ -9,6 +9,8 @@ use ferrokit_redis::rdb::Loaded;
 use ferrokit_redis::records::{self, Records};
 use ferrokit_redis::{ClientId, Store, Tally};
 
+use crate::system::BoxFuture;
+
 const OPERATION: &str = "backup";
 const HOLDINGS: &str = "ferrokit-holdings";
 const RECORDS: &str = "ferrokit-records";
@@ -31,13 +33,16 @@ pub struct ShardFields {
 
 impl ShardFields {
     /// The fields for a file of a store.
-    pub async fn of_store(store: &Store, holdings: Option<Vec<u8>>) -> Result<Self> {
-        let mut tally = Tally::default();
-        let mut db = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally);
-        let records = db.records().await.map_err(|refusal| refusal.into_error(OPERATION))?;
-        let feeds = store.export_feeds().await.map_err(|refusal| refusal.into_error(OPERATION))?;
-        let region = store.export_region().await.map_err(|it| it.into_error(OPERATION))?;
-        Ok(Self { holdings, records, feeds, region })
+    pub fn of_store(store: &Store, holdings: Option<Vec<u8>>) -> BoxFuture<'_, Result<Self>> {
+        Box::pin(async move {
+            let mut tally = Tally::default();
+            let mut db = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally);
+            let records = db.records().await.map_err(|refusal| refusal.into_error(OPERATION))?;
+            let feeds =
+                store.export_feeds().await.map_err(|refusal| refusal.into_error(OPERATION))?;
+            let region = store.export_region().await.map_err(|it| it.into_error(OPERATION))?;
+            Ok(Self { holdings, records, feeds, region })
+        })
     }
 
     pub fn to_aux_fields(&self) -> Vec<(String, String)> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ferrokit_engine::Env;
 use ferrokit_lua::{Function, Host, LogLevel, Protocol, Stop};
+use ferrokit_primitives::compiled_once;
 use ferrokit_redis::{Refusal, Result, Store};
 use tokio::sync::OwnedMutexGuard;
 
@@ -109,29 +110,31 @@ impl Libraries {
     }
 
     /// Adds a library and returns its name. After an error the set must be dropped.
-    pub async fn load(
+    pub fn load(
         &mut self,
         text: &[u8],
         existing: Existing,
         mut loader: Loader<'_>,
-    ) -> Result<String> {
-        let name = library_name(text)?;
-        if self.remove(&name) && existing == Existing::Refuse {
-            return Err(refusal(format!("ERR Library '{name}' already exists")));
-        }
-        let source = Source::new(text);
-        let (module, functions) = if let Some(code) = source.wasm_code() {
-            let is_stored = loader.deadline.is_none();
-            let (module, functions) = wasm::compile(code, loader.env, is_stored).await?;
-            (Some(module), functions)
-        } else {
-            (None, new_interpreter()?.load(source.chunk(), &mut loader).await.map_err(refusal)?)
-        };
-        if functions.is_empty() {
-            return Err(Refusal::text("ERR No functions registered"));
-        }
-        self.insert(Arc::new(Library { name: name.clone(), source, functions, module }))?;
-        Ok(name)
+    ) -> impl Future<Output = Result<String>> {
+        compiled_once(async move {
+            let name = library_name(text)?;
+            if self.remove(&name) && existing == Existing::Refuse {
+                return Err(refusal(format!("ERR Library '{name}' already exists")));
+            }
+            let source = Source::new(text);
+            let (module, functions) = if let Some(code) = source.wasm_code() {
+                let is_stored = loader.deadline.is_none();
+                let (module, functions) = wasm::compile(code, loader.env, is_stored).await?;
+                (Some(module), functions)
+            } else {
+                (None, new_interpreter()?.load(source.chunk(), &mut loader).await.map_err(refusal)?)
+            };
+            if functions.is_empty() {
+                return Err(Refusal::text("ERR No functions registered"));
+            }
+            self.insert(Arc::new(Library { name: name.clone(), source, functions, module }))?;
+            Ok(name)
+        })
     }
 
     /// Adds other libraries. After an error the set must be dropped.
@@ -161,37 +164,41 @@ impl Libraries {
 
 /// Loads the libraries that the engine holds: when the server starts, and when a primary has changed
 /// them.
-pub async fn reload(
+pub fn reload(
     scripts: &Scripts,
     store: &Store,
     host: &ferrokit_storage::Host,
-) -> ferrokit_engine::Result<()> {
-    let load = async {
-        let mut libraries = Libraries::default();
-        let known = scripts.libraries.load_full();
-        for text in store.libraries().await? {
-            // Otherwise a replica would compile all modules again for each one that changes.
-            let namesake = known.by_name.get(&library_name(&text)?);
-            if let Some(unchanged) = namesake.filter(|it| *it.source.text == *text) {
-                libraries.insert(Arc::clone(unchanged))?;
-                continue;
+) -> impl Future<Output = ferrokit_engine::Result<()>> {
+    compiled_once(async move {
+        let load = async {
+            let mut libraries = Libraries::default();
+            let known = scripts.libraries.load_full();
+            for text in store.libraries().await? {
+                // Otherwise a replica would compile all modules again for each one that changes.
+                let namesake = known.by_name.get(&library_name(&text)?);
+                if let Some(unchanged) = namesake.filter(|it| *it.source.text == *text) {
+                    libraries.insert(Arc::clone(unchanged))?;
+                    continue;
+                }
+                let loader = Loader { env: &host.env, deadline: None };
+                libraries.load(&text, Existing::Refuse, loader).await?;
             }
-            let loader = Loader { env: &host.env, deadline: None };
-            libraries.load(&text, Existing::Refuse, loader).await?;
-        }
-        Ok(libraries)
-    };
-    let mut change = LibraryChange::begin(scripts).await;
-    let libraries = match load.await {
-        Err(Refusal::Engine(error)) if error.kind() == ferrokit_engine::ErrorKind::Corruption => {
-            tracing::error!(%error, "the functions are damaged: load them again");
-            Libraries::default()
-        }
-        loaded => loaded.map_err(|refusal| refusal.into_error("functions.load"))?,
-    };
-    change.libraries = Arc::new(libraries);
-    change.publish(scripts);
-    Ok(())
+            Ok(libraries)
+        };
+        let mut change = LibraryChange::begin(scripts).await;
+        let libraries = match load.await {
+            Err(Refusal::Engine(error))
+                if error.kind() == ferrokit_engine::ErrorKind::Corruption =>
+            {
+                tracing::error!(%error, "the functions are damaged: load them again");
+                Libraries::default()
+            }
+            loaded => loaded.map_err(|refusal| refusal.into_error("functions.load"))?,
+        };
+        change.libraries = Arc::new(libraries);
+        change.publish(scripts);
+        Ok(())
+    })
 }
 
 /// The host of a library's code, which can run no commands.

@@ -11,6 +11,7 @@ pub(crate) mod process;
 mod quiet;
 pub mod rounds;
 
+use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub(crate) use instance::Instance;
@@ -19,3 +20,6 @@ pub(crate) use instance::Instance;
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+/// A rare future that only features await. Its box keeps each of them from compiling it again.
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{CommitTicket, PartitionId};
+use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::shown;
 use ferrokit_redis::{Refusal, Result, Store};
 use tokio::sync::watch;
@@ -17,7 +18,7 @@ use super::erasures::Finished;
 use super::record::{Record, Removal};
 use super::tenant::Tenant;
 use crate::access::rule::{TENANT_NAME_RULE, tenant_name};
-use crate::system::lock;
+use crate::system::{BoxFuture, lock};
 
 /// So many finished drops are remembered, and as many erasures.
 const REMOVALS_MAX: usize = 1000;
@@ -144,13 +145,15 @@ impl Catalog {
     }
 
     /// Reads all records. A tenant that they lack is dropped.
-    pub async fn load(&self, store: &Store) -> ferrokit_engine::Result<()> {
-        let _changing = self.changing.lock().await;
-        let records = read_all(store).await?;
-        let deletions = self.deletions_beside(&records);
-        lock(&self.state).removals.clear();
-        self.apply([deletions, records].concat());
-        Ok(())
+    pub fn load(&self, store: &Store) -> impl Future<Output = ferrokit_engine::Result<()>> {
+        compiled_once(async move {
+            let _changing = self.changing.lock().await;
+            let records = read_all(store).await?;
+            let deletions = self.deletions_beside(&records);
+            lock(&self.state).removals.clear();
+            self.apply([deletions, records].concat());
+            Ok(())
+        })
     }
 
     /// Reads the records that a primary has changed.
@@ -314,10 +317,16 @@ impl Catalog {
         Ok(())
     }
 
-    async fn commit(&self, store: &Store, records: Vec<Record>) -> Result<CommitTicket> {
-        let ticket = write(store, &records).await?;
-        self.apply(records);
-        Ok(ticket)
+    fn commit<'a>(
+        &'a self,
+        store: &'a Store,
+        records: Vec<Record>,
+    ) -> BoxFuture<'a, Result<CommitTicket>> {
+        Box::pin(async move {
+            let ticket = write(store, &records).await?;
+            self.apply(records);
+            Ok(ticket)
+        })
     }
 
     fn apply(&self, records: Vec<Record>) {

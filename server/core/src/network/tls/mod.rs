@@ -15,6 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
+use ferrokit_primitives::compiled_once;
 use ferrokit_service::config_file;
 use ferrokit_tls::server::{ClientCertificates, ServerTls};
 use rustls::server::{NoServerSessionStorage, ServerSessionMemoryCache};
@@ -76,14 +77,16 @@ pub fn connect(settings: &Settings, host: &str) -> Result<ClientConnection, Stri
 }
 
 /// Begins TLS on a connection of tokio to another server.
-pub async fn connect_over(
+pub fn connect_over(
     stream: TcpStream,
     settings: &Settings,
     host: &str,
-) -> io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
-    let config = Arc::new(client_config(settings).map_err(io::Error::other)?);
-    let name = host.to_owned().try_into().map_err(io::Error::other)?;
-    tokio_rustls::TlsConnector::from(config).connect(name, stream).await
+) -> impl Future<Output = io::Result<tokio_rustls::client::TlsStream<TcpStream>>> {
+    compiled_once(async move {
+        let config = Arc::new(client_config(settings).map_err(io::Error::other)?);
+        let name = host.to_owned().try_into().map_err(io::Error::other)?;
+        tokio_rustls::TlsConnector::from(config).connect(name, stream).await
+    })
 }
 
 /// The certificate, its key and the authorities, for the other servers of a cluster.
