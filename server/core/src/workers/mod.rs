@@ -162,8 +162,10 @@ pub(crate) fn run(
     let local = LocalSet::new();
     if let Some(files) = files {
         local.spawn_local(complete_file_io(FileRing(files)));
-        if reactor.is_none() {
-            worker.socket_ring.enable();
+        if reactor.is_none()
+            && let Err(error) = worker.socket_ring.enable()
+        {
+            tracing::debug!(%error, "a worker serves its sockets one by one");
         }
     }
     // As a task, `serve` is polled when it is woken, and not in every round.

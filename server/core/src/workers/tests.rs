@@ -177,8 +177,9 @@ fn send(mut peer: &Peer, input: &str) {
 fn with_each_io(test: impl Fn(&Rig, &[Peer; 2])) {
     for has_ring in [false, true] {
         let rig = Rig::new(&[]);
-        if has_ring {
-            rig.workers[1].socket_ring.enable();
+        if has_ring && or_skip("a ring for sockets", rig.workers[1].socket_ring.enable()).is_none()
+        {
+            continue;
         }
         test(&rig, &[rig.client(1), rig.client(1)]);
     }

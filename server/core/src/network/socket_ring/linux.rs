@@ -21,12 +21,12 @@ pub(crate) struct SocketRing(RefCell<Option<IoUring>>);
 
 impl SocketRing {
     /// Uses io_uring from now on, unless the system forbids it or Linux is older than 6.1.
-    pub(crate) fn enable(&self) {
+    pub(crate) fn enable(&self) -> std::io::Result<()> {
         let mut builder = IoUring::builder();
-        match builder.setup_single_issuer().setup_defer_taskrun().build(TRANSFERS_MAX as u32) {
-            Ok(ring) => *self.0.borrow_mut() = Some(ring),
-            Err(error) => tracing::debug!(%error, "a worker serves its sockets one by one"),
-        }
+        let ring =
+            builder.setup_single_issuer().setup_defer_taskrun().build(TRANSFERS_MAX as u32)?;
+        *self.0.borrow_mut() = Some(ring);
+        Ok(())
     }
 
     /// Sends as much as each socket accepts now. `counts` gets the bytes sent, 0 after an error.

@@ -8,7 +8,9 @@ pub(crate) struct SocketRing;
 impl SocketRing {
     /// There is no ring to set up.
     #[cfg(not(target_os = "linux"))]
-    pub(crate) fn enable(&self) {}
+    pub(crate) fn enable(&self) -> std::io::Result<()> {
+        Err(std::io::ErrorKind::Unsupported.into())
+    }
 
     /// Sends as much as each socket accepts now. `counts` gets the bytes sent, 0 after an error.
     pub(crate) fn send<'b>(
