@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use ferrokit_engine::{KeyspaceId, Parts};
+use ferrokit_engine::Parts;
 use ferrokit_protocol::refusal::Result;
 
 use super::tree::{self, Tree};
@@ -24,7 +24,6 @@ use crate::db::{Db, orphan};
 use crate::drafts::{Change, Place};
 use crate::layout::element::elements;
 use crate::layout::header::{CollectionId, Header};
-use crate::layout::keyspaces::DATABASES;
 use crate::layout::kind::Kind;
 use crate::layout::pages::{PageKind, PageNumber};
 use crate::layout::value::Type;
@@ -52,7 +51,9 @@ pub(crate) async fn free_some(
     if store.reservations().cover(&key) {
         return Ok(StepOutcome::Postponed);
     }
-    let Some((keyspace, kind)) = find_head(db, id, &key).await? else {
+    let look =
+        |keyspace, head: Parts<'_>| Some((keyspace, Kind::split(head.span(Header::SPAN)?)?.0));
+    let Some((keyspace, kind)) = orphan::find_head(db, id, &key, look).await? else {
         return Ok(StepOutcome::Done);
     };
     let mut collection = Collection::new(db.at(keyspace).without_touching(), &key, kind);
@@ -82,29 +83,6 @@ pub(crate) async fn free_some(
         collection.announce_detached();
     }
     Ok(StepOutcome::Done)
-}
-
-/// Returns the database and the type of the head that has these pages under a key.
-async fn find_head(
-    db: &mut Db<'_>,
-    id: CollectionId,
-    key: &[u8],
-) -> Result<Option<(KeyspaceId, Kind)>> {
-    for keyspace in (0..DATABASES).map(KeyspaceId) {
-        let mut found = None;
-        let mut visit = |head: Parts<'_>| {
-            if Header::pages_in(head) == Some(id)
-                && let Some((kind, _)) = head.span(Header::SPAN).and_then(Kind::split)
-            {
-                found = Some((keyspace, kind));
-            }
-        };
-        db.at(keyspace).peek_entry_parts(key, &[Header::SPAN], &mut visit).await?;
-        if found.is_some() {
-            return Ok(found);
-        }
-    }
-    Ok(None)
 }
 
 impl Collection<'_> {

@@ -71,6 +71,28 @@ fn heads(key: &[u8]) -> impl Iterator<Item = (KeyspaceId, &[u8])> {
     databases().map(move |keyspace| (keyspace, key))
 }
 
+/// Returns what `look` makes of the head that has these pages under a key, and of its database.
+pub(crate) async fn find_head<T: Send>(
+    db: &mut Db<'_>,
+    id: CollectionId,
+    key: &[u8],
+    look: impl Fn(KeyspaceId, Parts<'_>) -> Option<T> + Sync,
+) -> Result<Option<T>> {
+    for keyspace in databases() {
+        let mut found = None;
+        let mut visit = |head: Parts<'_>| {
+            if Header::pages_in(head) == Some(id) {
+                found = look(keyspace, head);
+            }
+        };
+        db.at(keyspace).peek_entry_parts(key, &[Header::SPAN], &mut visit).await?;
+        if found.is_some() {
+            return Ok(found);
+        }
+    }
+    Ok(None)
+}
+
 /// Returns the expiry of the head that has these pages under a key. `None` if there is no such head.
 /// Detached subtrees that it names join the backlog, which is how they are found after a crash.
 pub(super) async fn head_expiry(
@@ -79,20 +101,11 @@ pub(super) async fn head_expiry(
     key: &[u8],
 ) -> Result<Option<Option<UnixMillis>>> {
     let backlog = db.store.backlog();
-    for keyspace in databases() {
-        let mut expiry = None;
-        let mut visit = |head: Parts<'_>| {
-            if Header::pages_in(head) == Some(id) {
-                expiry = Some(head.expire_at);
-                backlog.note_head(head);
-            }
-        };
-        db.at(keyspace).peek_entry_parts(key, &[Header::SPAN], &mut visit).await?;
-        if expiry.is_some() {
-            return Ok(expiry);
-        }
-    }
-    Ok(None)
+    let look = |_, head: Parts<'_>| {
+        backlog.note_head(head);
+        Some(head.expire_at)
+    };
+    find_head(db, id, key, look).await
 }
 
 /// Returns the key that the owner record of these pages names.

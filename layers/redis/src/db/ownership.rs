@@ -1,13 +1,13 @@
 //! Which key owns which pages: what DEL, RENAME and COPY have to know about pages.
 
-use ferrokit_engine::{Entry, KeyspaceId, Parts};
+use ferrokit_engine::Entry;
 use ferrokit_protocol::refusal::{Result, unless_damaged};
 
 use super::{Db, orphan};
 use crate::concurrency::Boxed;
 use crate::concurrency::key_name::KeyName;
 use crate::layout::header::{CollectionId, Header};
-use crate::layout::keyspaces::{DATABASES, OWNERS, PAGES};
+use crate::layout::keyspaces::{OWNERS, PAGES};
 use crate::layout::kind::Kind;
 use crate::layout::pages::{HAS_PAGED, PageKind, PageNumber};
 use crate::write_path::Write;
@@ -35,15 +35,7 @@ pub(crate) fn new_collection_id<'a>(db: &'a mut Db<'_>) -> Boxed<'a, CollectionI
 /// Returns the key whose head has these pages, if there is one.
 pub(crate) async fn head_of(db: &mut Db<'_>, id: CollectionId) -> Result<Option<KeyName>> {
     let Some(key) = orphan::owner(db, id).await? else { return Ok(None) };
-    for keyspace in (0..DATABASES).map(KeyspaceId) {
-        let mut is_head = false;
-        let mut look = |head: Parts<'_>| is_head = Header::pages_in(head) == Some(id);
-        db.at(keyspace).peek_entry_parts(&key, &[Header::SPAN], &mut look).await?;
-        if is_head {
-            return Ok(Some(KeyName::new(keyspace, &key)));
-        }
-    }
-    Ok(None)
+    orphan::find_head(db, id, &key, |keyspace, _| Some(KeyName::new(keyspace, &key))).await
 }
 
 /// Records that this view's transaction moves a value to `key`.

@@ -105,17 +105,16 @@ impl Db<'_> {
         visit: impl FnMut(Option<&[u8]>) + Send,
     ) -> Result<bool> {
         let SetOptions { condition, expiry, gets } = *options;
-        if !gets && condition == Condition::Always && expiry != Expiry::Keep {
+        if gets {
+            return self.set_by_update(key, value, None, options, visit).await;
+        }
+        if condition == Condition::Always && expiry != Expiry::Keep {
             return self.set(key, value, expiry.applied_to(None)).await.map(|()| true);
         }
         let replaced = self.replaced_type(key).await?;
-        let is_set = if gets {
-            self.get_and_set(key, value, options, visit).await?
-        } else {
-            let mut scratch = Vec::new();
-            let stored = encode_string(value, &mut scratch);
-            condition.holds(self.put_if(key, stored, condition, expiry).await?)
-        };
+        let mut scratch = Vec::new();
+        let stored = encode_string(value, &mut scratch);
+        let is_set = condition.holds(self.put_if(key, stored, condition, expiry).await?);
         if is_set {
             self.notify_replaced(key, replaced, KeyType::STRING);
             self.happened(SET, key);
@@ -126,21 +125,25 @@ impl Db<'_> {
         Ok(is_set)
     }
 
-    /// Returns whether it wrote. Sends a notification only if the key is new or missed.
-    async fn get_and_set(
+    /// A SET that needs the old string. Returns whether it wrote.
+    async fn set_by_update(
         &mut self,
         key: &[u8],
         value: &[u8],
+        comparison: Option<Comparison<'_>>,
         options: &SetOptions,
         mut visit: impl FnMut(Option<&[u8]>) + Send,
     ) -> Result<bool> {
         let mut outcome = Ok(false);
-        let mut existed = false;
         let mut change = |current: Option<Entry<'_>>, out: &mut Vec<u8>| {
-            existed = current.is_some();
-            outcome = current.map(StringEntry::of).transpose().map(|before| {
-                visit(before.map(|before| before.bytes));
-                options.condition.holds(existed)
+            outcome = string_of(current).and_then(|before| {
+                if options.gets {
+                    visit(before);
+                }
+                if !options.condition.holds(before.is_some()) {
+                    return Ok(false);
+                }
+                comparison.map_or(Ok(true), |it| it.holds(before))
             });
             if !matches!(outcome, Ok(true)) {
                 return Update::Keep;
@@ -153,11 +156,21 @@ impl Db<'_> {
         };
         let intent = Intent::of_set(options.expiry);
         let decision = self.intending(intent).update_quietly(key, &mut change).await?;
-        self.looked_up(key, existed);
+        if options.gets {
+            self.looked_up(key, decision.existed);
+        }
         if decision.is_new() {
             self.notify(Event::NEW, key);
         }
-        outcome
+        let is_set = outcome?;
+        if is_set {
+            self.notify_replaced(key, decision.existed.then_some(KeyType::STRING), KeyType::STRING);
+            self.happened(SET, key);
+            if matches!(options.expiry, Expiry::At(_)) {
+                self.notify(EXPIRE, key);
+            }
+        }
+        Ok(is_set)
     }
 
     /// GETDEL: passes the string of a key to `visit` and removes the key. Returns whether it
@@ -464,42 +477,9 @@ impl Db<'_> {
         value: &[u8],
         comparison: Comparison<'_>,
         options: &SetOptions,
-        mut visit: impl FnMut(Option<&[u8]>) + Send,
+        visit: impl FnMut(Option<&[u8]>) + Send,
     ) -> Result<bool> {
-        let mut outcome = Ok(false);
-        let mut change = |current: Option<Entry<'_>>, out: &mut Vec<u8>| {
-            outcome = string_of(current).and_then(|before| {
-                if options.gets {
-                    visit(before);
-                }
-                Ok(options.condition.holds(before.is_some()) && comparison.holds(before)?)
-            });
-            if !matches!(outcome, Ok(true)) {
-                return Update::Keep;
-            }
-            let mut writer = StringWriter::new(out);
-            writer.extend(value);
-            writer.finish();
-            let kept = current.and_then(|entry| entry.expire_at);
-            Update::Put { expire_at: options.expiry.applied_to(kept) }
-        };
-        let intent = Intent::of_set(options.expiry);
-        let decision = self.intending(intent).update_quietly(key, &mut change).await?;
-        if options.gets {
-            self.looked_up(key, decision.existed);
-        }
-        if decision.is_new() {
-            self.notify(Event::NEW, key);
-        }
-        let is_set = outcome?;
-        if is_set {
-            self.notify_replaced(key, decision.existed.then_some(KeyType::STRING), KeyType::STRING);
-            self.happened(SET, key);
-            if matches!(options.expiry, Expiry::At(_)) {
-                self.notify(Event::generic("expire"), key);
-            }
-        }
-        Ok(is_set)
+        self.set_by_update(key, value, Some(comparison), options, visit).await
     }
 
     /// DELEX and DELIFEQ: removes a string if a comparison holds, and returns whether it did.
