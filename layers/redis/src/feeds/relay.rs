@@ -7,8 +7,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ferrokit_engine::{BatchOp, ErrorKind, UnixMillis};
-use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_engine::{BatchOp, UnixMillis};
+use ferrokit_protocol::refusal::Result;
 
 use super::deadlines::DeadlineChanges;
 use super::entry::{EntryFields, Place};
@@ -25,8 +25,8 @@ use crate::layout::value::Type;
 use crate::listeners::events::ClientId;
 use crate::listeners::readers::{OpenFeed, Readers};
 use crate::store::Store;
-use crate::write_path::Tally;
 use crate::write_path::transaction::{KeySet, Transaction};
+use crate::write_path::{Tally, is_too_large};
 
 /// The consumers of a feed wait for a step, so it is short.
 const STEP_BUDGET: Budget = Budget { count: 512, bytes: 512 << 10 };
@@ -247,8 +247,4 @@ async fn append(
     let dropped = appender.trim(max_len, keeps_backlog).await?;
     appender.commit().await?;
     Ok(dropped)
-}
-
-fn is_too_large(refusal: &Refusal) -> bool {
-    matches!(refusal, Refusal::Engine(error) if error.kind() == ErrorKind::InvalidArgument)
 }

@@ -114,6 +114,18 @@ pub(crate) fn locate(keyspace: KeyspaceId) -> (Option<PartitionId>, KeyspaceId) 
     PartitionId::split(keyspace).map_or((None, keyspace), |(partition, id)| (Some(partition), id))
 }
 
+/// The write of an entry without an expiry. `None` deletes it.
+pub(crate) fn delta_of<'a>(
+    keyspace: KeyspaceId,
+    key: &'a [u8],
+    value: Option<&'a [u8]>,
+) -> Delta<'a> {
+    Delta::Change(match value {
+        Some(value) => Change::Put { keyspace, key, value, expire_at: None },
+        None => Change::Delete { keyspace, key },
+    })
+}
+
 /// The keyspace that a delta changes. Of a swap, the first one.
 #[inline]
 pub(crate) fn keyspace_of(delta: &Delta<'_>) -> KeyspaceId {

@@ -19,9 +19,10 @@ use super::shares::{Share, TenantStores, write_locked};
 use crate::concurrency::claims::Claimed;
 use crate::dump::functions::LIBRARIES_KEY;
 use crate::layout::keyspaces::{
-    ALLOTMENTS_KEY, METADATA, REPLICATION, SPOOL, TENANTS, keyspace_of, locate,
+    ALLOTMENTS_KEY, METADATA, REPLICATION, SPOOL, TENANTS, delta_of, keyspace_of, locate,
 };
 use crate::store::Store;
+use crate::write_path::is_too_large;
 
 /// The most deltas of several batches that become one. Readers of their keys may wait for all.
 const MERGED_DELTAS_MAX: usize = 1024;
@@ -155,9 +156,7 @@ impl Store {
         record: &PositionRecord<'_>,
     ) -> Result<CommitTicket> {
         let value = &record(Some(next));
-        let key = POSITION_KEY;
-        let position = Change::Put { keyspace: REPLICATION, key, value, expire_at: None };
-        let batch = [deltas, &[Delta::Change(position)]].concat();
+        let batch = [deltas, &[delta_of(REPLICATION, POSITION_KEY, Some(value))]].concat();
 
         let options = self.applier_options();
         let shrinks = deltas.iter().all(needs_no_room);
@@ -239,8 +238,7 @@ impl Store {
 
     /// The modules of this process go on using their keyspaces after a full sync.
     pub(super) fn allotments_delta(value: &[u8]) -> Option<Delta<'_>> {
-        let put = Change::Put { keyspace: METADATA, key: ALLOTMENTS_KEY, value, expire_at: None };
-        (!value.is_empty()).then_some(Delta::Change(put))
+        (!value.is_empty()).then_some(delta_of(METADATA, ALLOTMENTS_KEY, Some(value)))
     }
 
     /// Stores the encoded entries of a full sync, without locks. Returns their number.
@@ -293,8 +291,4 @@ fn decode(mut batches: &[u8]) -> Result<(Vec<Delta<'_>>, Vec<Unit>)> {
 /// A tick must not keep a full replica from the removals that follow it.
 fn needs_no_room(delta: &Delta<'_>) -> bool {
     is_lineage(delta) || !matches!(delta, Delta::Edit(_) | Delta::Change(Change::Put { .. }))
-}
-
-fn is_too_large(refusal: &Refusal) -> bool {
-    matches!(refusal, Refusal::Engine(error) if error.kind() == ErrorKind::InvalidArgument)
 }

@@ -8,7 +8,7 @@ use ferrokit_engine::{
 };
 
 use crate::layout::keyspaces::{
-    LAST, METADATA, REPLICATION, SCAN_CURSORS, SPOOL, keyspace_of, locate,
+    LAST, METADATA, REPLICATION, SCAN_CURSORS, SPOOL, delta_of, keyspace_of, locate,
 };
 use crate::store::Store;
 use crate::write_path::INTENT_KEY;
@@ -44,11 +44,7 @@ pub fn is_lineage(delta: &Delta<'_>) -> bool {
 
 /// The write of a record of replication. `None` deletes it.
 pub(super) fn record_delta<'a>(&(key, value): &(&'a [u8], Option<&'a [u8]>)) -> Delta<'a> {
-    let keyspace = REPLICATION;
-    Delta::Change(match value {
-        Some(value) => Change::Put { keyspace, key, value, expire_at: None },
-        None => Change::Delete { keyspace, key },
-    })
+    delta_of(REPLICATION, key, value)
 }
 
 /// Whether a keyspace is the same in a primary and its replicas.
@@ -188,8 +184,7 @@ impl Store {
         }
         let mut deltas = Vec::new();
         for &(record, value) in records {
-            let put = Change::Put { keyspace: METADATA, key: record.key(), value, expire_at: None };
-            deltas.push(Delta::Change(put));
+            deltas.push(delta_of(METADATA, record.key(), Some(value)));
         }
         shrinking(true, self.commit_deltas(&deltas, &self.applier_options())).await
     }
@@ -199,9 +194,7 @@ impl Store {
     /// # Errors
     /// The engine's errors.
     pub async fn spool(&self, number: u64, bytes: &[u8]) -> Result<()> {
-        let key = &number.to_be_bytes();
-        let put = Change::Put { keyspace: SPOOL, key, value: bytes, expire_at: None };
-        self.commit_unlogged(put).await
+        self.write_spool(number, Some(bytes)).await
     }
 
     /// Takes such bytes back.
@@ -209,9 +202,8 @@ impl Store {
     /// # Errors
     /// The engine's errors.
     pub async fn unspool(&self, number: u64) -> Result<Option<Vec<u8>>> {
-        let key = &number.to_be_bytes();
-        let bytes = self.own_engine().get(SPOOL, key).await?;
-        self.commit_unlogged(Change::Delete { keyspace: SPOOL, key }).await?;
+        let bytes = self.own_engine().get(SPOOL, &number.to_be_bytes()).await?;
+        self.write_spool(number, None).await?;
         Ok(bytes)
     }
 
@@ -223,8 +215,9 @@ impl Store {
         self.commit_step(Change::Clear { keyspace: SPOOL }).await
     }
 
-    async fn commit_unlogged(&self, change: Change<'_>) -> Result<()> {
+    async fn write_spool(&self, number: u64, bytes: Option<&[u8]>) -> Result<()> {
         let options = WriteOptions::with_durability(Durability::Memory).applied();
-        self.commit_deltas(&[Delta::Change(change)], &options).await.map(drop)
+        let key = &number.to_be_bytes();
+        self.commit_deltas(&[delta_of(SPOOL, key, bytes)], &options).await.map(drop)
     }
 }

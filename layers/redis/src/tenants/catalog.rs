@@ -8,7 +8,7 @@ use ferrokit_engine::{
 };
 
 use crate::db::Listing;
-use crate::layout::keyspaces::TENANTS;
+use crate::layout::keyspaces::{TENANTS, delta_of};
 use crate::store::Store;
 
 const OPERATION: &str = "tenants";
@@ -63,12 +63,8 @@ impl Store {
         &self,
         records: &[(Vec<u8>, Option<Vec<u8>>)],
     ) -> Result<CommitTicket> {
-        let changes = records.iter().map(|(key, value)| match value {
-            Some(value) => Change::Put { keyspace: TENANTS, key, value, expire_at: None },
-            None => Change::Delete { keyspace: TENANTS, key },
-        });
-        let deltas = Vec::from_iter(changes.map(Delta::Change));
-        self.commit_as_primary(&deltas).await
+        let deltas = records.iter().map(|(key, value)| delta_of(TENANTS, key, value.as_deref()));
+        self.commit_as_primary(&Vec::from_iter(deltas)).await
     }
 
     /// Removes all data of a partition. No store may be open on it.

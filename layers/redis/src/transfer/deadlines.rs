@@ -12,7 +12,7 @@ use ferrokit_protocol::refusal::Result;
 use crate::concurrency::reservation::Selection;
 use crate::db::Listing;
 use crate::feeds::key_of_deadline;
-use crate::layout::keyspaces::DEADLINES;
+use crate::layout::keyspaces::{DEADLINES, delta_of};
 use crate::store::Store;
 
 const READ_AT_ONCE: usize = 256;
@@ -74,11 +74,7 @@ impl DeadlineExport {
         }
         let keys = self.unread.split_off(self.unread.len().saturating_sub(READ_AT_ONCE));
         for (key, expiry) in keys.iter().zip(store.read_expiries(&keys).await?) {
-            let change = match &expiry {
-                Some(value) => Change::Put { keyspace: DEADLINES, key, value, expire_at: None },
-                None => Change::Delete { keyspace: DEADLINES, key },
-            };
-            encode_delta(chunk, &Delta::Change(change));
+            encode_delta(chunk, &delta_of(DEADLINES, key, expiry.as_deref()));
         }
         Ok(())
     }

@@ -19,7 +19,8 @@ use crate::feeds::Frozen;
 use crate::layout::feeds::FEEDS_KEY;
 use crate::layout::header::{CollectionId, Header};
 use crate::layout::keyspaces::{
-    DEADLINES, METADATA, OWNERS, PAGES, POSITIONS, RESTORED_REGION_KEY, SHADOWS, partition_of,
+    DEADLINES, METADATA, OWNERS, PAGES, POSITIONS, RESTORED_REGION_KEY, SHADOWS, delta_of,
+    partition_of,
 };
 use crate::layout::pages::{PageCursor, id_of};
 use crate::layout::records::{self, RECORDS_KEY, Records};
@@ -334,9 +335,8 @@ pub fn region_chunk(record: &[u8]) -> Vec<u8> {
 }
 
 fn metadata_chunk(key: &[u8], value: &[u8]) -> Vec<u8> {
-    let put = Change::Put { keyspace: METADATA, key, value, expire_at: None };
     let mut chunk = Vec::new();
-    encode_delta(&mut chunk, &Delta::Change(put));
+    encode_delta(&mut chunk, &delta_of(METADATA, key, Some(value)));
     encode_batch_end(&mut chunk, ChangePosition::default());
     chunk
 }

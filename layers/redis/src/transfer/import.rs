@@ -114,44 +114,29 @@ impl Import {
         decode_batch(&mut chunk, &mut deltas)?;
         let mut expiries = Vec::new();
         for delta in deltas {
-            match delta {
-                Delta::Change(Change::Put {
-                    keyspace: METADATA,
-                    key: FEEDS_KEY,
-                    mut value,
-                    ..
-                }) => {
+            let Delta::Change(change) = delta else { return Err(STRAY) };
+            match change {
+                Change::Put { keyspace: METADATA, key: FEEDS_KEY, mut value, .. } => {
                     let handover = Handover::take(&mut value).ok_or(STRAY)?;
                     Box::pin(store.take_handover(handover, &self.selection, tally)).await?;
                 }
-                Delta::Change(Change::Put { keyspace: DEADLINES, key, value, .. })
-                    if (self.selection)(key) =>
-                {
+                Change::Put { keyspace: DEADLINES, key, value, .. } if (self.selection)(key) => {
                     expiries.push((key, Some(value)));
                 }
-                Delta::Change(Change::Delete { keyspace: DEADLINES, key })
-                    if (self.selection)(key) =>
-                {
+                Change::Delete { keyspace: DEADLINES, key } if (self.selection)(key) => {
                     expiries.push((key, None));
                 }
-                Delta::Change(Change::Put {
-                    keyspace: METADATA, key: RECORDS_KEY, value, ..
-                }) => {
+                Change::Put { keyspace: METADATA, key: RECORDS_KEY, value, .. } => {
                     self.put_records(store, value, tally).await?;
                 }
-                Delta::Change(Change::Put {
-                    keyspace: METADATA,
-                    key: RESTORED_REGION_KEY,
-                    value,
-                    ..
-                }) => {
+                Change::Put { keyspace: METADATA, key: RESTORED_REGION_KEY, value, .. } => {
                     // A server without a region takes the keys as plain data.
                     store.set_restored_region(store.has_shared_keys().then_some(value)).await?;
                 }
-                Delta::Change(Change::Put { keyspace, key, value, expire_at }) => {
+                Change::Put { keyspace, key, value, expire_at } => {
                     self.put(store, (keyspace, key), (value, expire_at), tally).await?;
                 }
-                Delta::Change(Change::Delete { keyspace, key }) if self.expects(keyspace, key) => {
+                Change::Delete { keyspace, key } if self.expects(keyspace, key) => {
                     if store.has_participant_for(keyspace, key) {
                         Box::pin(store.remove_moved(&[key.into()], tally)).await?;
                     } else {

@@ -20,9 +20,7 @@ mod history;
 mod import;
 mod partitions;
 
-use ferrokit_engine::{
-    Change, CommitTicket, Delta, Durability, KeyspaceId, KvEngineExt, WriteOptions, shrinking,
-};
+use ferrokit_engine::{CommitTicket, Durability, KeyspaceId, KvEngineExt, WriteOptions, shrinking};
 use ferrokit_protocol::refusal::Result;
 
 pub use self::export::{Export, StillExport, Unread, records_chunk, region_chunk};
@@ -31,7 +29,7 @@ pub use self::history::KeptLog;
 pub use self::import::Import;
 pub use self::partitions::Portion;
 pub use crate::concurrency::reservation::Selection;
-use crate::layout::keyspaces::{SHARD, SPOOL};
+use crate::layout::keyspaces::{SHARD, SPOOL, delta_of};
 use crate::listeners::events::ClientId;
 use crate::store::Store;
 use crate::write_path::Tally;
@@ -105,8 +103,7 @@ impl Store {
         key: &[u8],
         value: &[u8],
     ) -> ferrokit_engine::Result<CommitTicket> {
-        let put = Change::Put { keyspace: SHARD, key, value, expire_at: None };
         let options = self.logged(&WriteOptions::with_durability(Durability::Memory));
-        shrinking(true, self.commit_deltas(&[Delta::Change(put)], &options)).await
+        shrinking(true, self.commit_deltas(&[delta_of(SHARD, key, Some(value))], &options)).await
     }
 }

@@ -113,3 +113,8 @@ fn cheapest_write(batch: &EditBatch) -> Write<'_> {
         _ => Write::EditBatch(batch),
     }
 }
+
+/// Whether the engine may have refused a batch for its size.
+pub(crate) fn is_too_large(refusal: &Refusal) -> bool {
+    matches!(refusal, Refusal::Engine(error) if error.kind() == ErrorKind::InvalidArgument)
+}

@@ -23,7 +23,7 @@ mod tally;
 pub mod transaction;
 mod write;
 
-pub(crate) use self::batch::Batch;
+pub(crate) use self::batch::{Batch, is_too_large};
 pub use self::conditions::{Condition, ExpireConditions, Expiry};
 pub(crate) use self::exchange::EXCHANGE_KEY;
 pub use self::overlay::WriteStamp;

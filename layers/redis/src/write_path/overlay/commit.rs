@@ -1,7 +1,7 @@
 //! The commit of an [`Overlay`]: participants add their writes, the record of changes is made, one
 //! batch goes to the engine, and the listeners are told.
 
-use ferrokit_engine::{ErrorKind, WriteBatch, WriteOptions};
+use ferrokit_engine::{WriteBatch, WriteOptions};
 use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::{Refusal, Result};
 
@@ -15,10 +15,10 @@ use crate::listeners::events::ClientId;
 use crate::listeners::notice::{Holds, Notice};
 use crate::store::Store;
 use crate::store::pages_among;
-use crate::write_path::Batch;
 use crate::write_path::recording::{Record, append};
 use crate::write_path::tally::Tally;
 use crate::write_path::write::Write;
+use crate::write_path::{Batch, is_too_large};
 
 /// The pages of new collections are written ahead in batches of this size.
 pub(crate) const WRITTEN_AHEAD_BYTES: usize = 128 << 10;
@@ -99,9 +99,7 @@ impl Overlay {
     #[cold]
     fn explain(&mut self, store: &Store, refusal: Refusal) -> Refusal {
         self.count_last_change();
-        let is_invalid =
-            matches!(&refusal, Refusal::Engine(it) if it.kind() == ErrorKind::InvalidArgument);
-        if is_invalid && self.size.exceeds_batch(store) {
+        if is_too_large(&refusal) && self.size.exceeds_batch(store) {
             size::too_large(store, self.committed)
         } else {
             refusal
