@@ -54,54 +54,56 @@ impl Db<'_> {
     }
 
     /// `told` is what the observer hears.
-    async fn flush_databases(
-        &mut self,
-        databases: &[KeyspaceId],
+    fn flush_databases<'a>(
+        &'a mut self,
+        databases: &'a [KeyspaceId],
         told: Option<KeyspaceId>,
-    ) -> Result<()> {
-        if self.overlay.is_some()
-            && !databases.iter().any(|database| self.store.shares_any(*database))
-            && !self.store.is_recording()
-            && let Some(listed) = self.keys_if_few(databases).await?
-            && let Some(overlay) = self.overlay.as_deref_mut()
-        {
-            for (keyspace, keys) in databases.iter().zip(listed) {
-                overlay.empty_database(*keyspace, &keys);
+    ) -> Boxed<'a, ()> {
+        Box::pin(async move {
+            if self.overlay.is_some()
+                && !databases.iter().any(|database| self.store.shares_any(*database))
+                && !self.store.is_recording()
+                && let Some(listed) = self.keys_if_few(databases).await?
+                && let Some(overlay) = self.overlay.as_deref_mut()
+            {
+                for (keyspace, keys) in databases.iter().zip(listed) {
+                    overlay.empty_database(*keyspace, &keys);
+                }
+                overlay.note_flush(told);
+                self.tally.changes += databases.len() as u64;
+                return self.flush_records(databases).await;
             }
-            overlay.note_flush(told);
-            self.tally.changes += databases.len() as u64;
-            return self.flush_records(databases).await;
-        }
-        let mut scope = self.begin(KeySet::all()).await;
-        let mut db = self.within(&mut scope);
-        db.store.check_none_shared(databases)?;
-        db.flush_records(databases).await?;
-        let feeds = KeptFeeds::of(&mut db, databases).await?;
-        if let Some(overlay) = db.overlay.as_deref_mut()
-            && overlay.can_defer_flush(db.store, databases).await?
-        {
-            databases.iter().for_each(|database| overlay.defer_flush(*database));
-            overlay.note_flush(told);
-            feeds.after_flush(&mut db, databases);
-            db.tally.changes += databases.len() as u64;
-            // The heads of the feeds take no new room.
-            return shrinking(!feeds.is_empty() || is_shrinking(), self.commit(scope)).await;
-        }
-        db.check_no_hook_is_bypassed(databases)?;
-        db.split().await?;
-        for &keyspace in databases {
-            db.touch_watched(keyspace, None).await?;
-            let store = db.store();
-            let _under_way = store.stripes().write_all();
-            let options = db.write_options();
-            let written = store.commit(Write::Clear(keyspace), &options).await?;
-            store.note_emptied(keyspace);
-            db.tally().join(written.ticket);
-            db.tally().changes += 1;
-        }
-        self.commit(scope).await?;
-        self.store().tell_flushed(told, self.client);
-        Ok(())
+            let mut scope = self.begin(KeySet::all()).await;
+            let mut db = self.within(&mut scope);
+            db.store.check_none_shared(databases)?;
+            db.flush_records(databases).await?;
+            let feeds = KeptFeeds::of(&mut db, databases).await?;
+            if let Some(overlay) = db.overlay.as_deref_mut()
+                && overlay.can_defer_flush(db.store, databases).await?
+            {
+                databases.iter().for_each(|database| overlay.defer_flush(*database));
+                overlay.note_flush(told);
+                feeds.after_flush(&mut db, databases);
+                db.tally.changes += databases.len() as u64;
+                // The heads of the feeds take no new room.
+                return shrinking(!feeds.is_empty() || is_shrinking(), self.commit(scope)).await;
+            }
+            db.check_no_hook_is_bypassed(databases)?;
+            db.split().await?;
+            for &keyspace in databases {
+                db.touch_watched(keyspace, None).await?;
+                let store = db.store();
+                let _under_way = store.stripes().write_all();
+                let options = db.write_options();
+                let written = store.commit(Write::Clear(keyspace), &options).await?;
+                store.note_emptied(keyspace);
+                db.tally().join(written.ticket);
+                db.tally().changes += 1;
+            }
+            self.commit(scope).await?;
+            self.store().tell_flushed(told, self.client);
+            Ok(())
+        })
     }
 
     /// Returns the keys of each database, if their deletes leave most of a batch to other writes.

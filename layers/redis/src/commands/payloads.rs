@@ -4,6 +4,7 @@ use ferrokit_engine::UnixMillis;
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 use crate::collection::Peeked;
+use crate::concurrency::Boxed;
 use crate::datatypes::hashes::transfer::LiveFields;
 use crate::datatypes::streams;
 use crate::db::Db;
@@ -111,39 +112,41 @@ impl Db<'_> {
         Ok(is_put)
     }
 
-    async fn restore_collection(
-        &mut self,
-        key: &[u8],
-        payload: Payload<'_>,
-        options: &RestoreOptions,
-    ) -> Result<bool> {
-        let kind = kind_of(&payload).ok_or(Refusal::WRONG_TYPE)?;
-        let mut collection = self.replace_collection(key, kind).await?;
-        // The caller tells of it, after the event of the command.
-        collection.replaced_type = None;
-        if collection.exists() {
-            if !options.replaces {
-                return Ok(false);
+    fn restore_collection<'a>(
+        &'a mut self,
+        key: &'a [u8],
+        payload: Payload<'a>,
+        options: &'a RestoreOptions,
+    ) -> Boxed<'a, bool> {
+        Box::pin(async move {
+            let kind = kind_of(&payload).ok_or(Refusal::WRONG_TYPE)?;
+            let mut collection = self.replace_collection(key, kind).await?;
+            // The caller tells of it, after the event of the command.
+            collection.replaced_type = None;
+            if collection.exists() {
+                if !options.replaces {
+                    return Ok(false);
+                }
+                // The key counts as new, because the one before is removed.
+                collection.notify(Event::NEW);
             }
-            // The key counts as new, because the one before is removed.
-            collection.notify(Event::NEW);
-        }
-        // The contents are freed before the commit needs memory of its own.
-        match payload {
-            Payload::String(_) => return Err(Refusal::WRONG_TYPE),
-            Payload::Collection(_, elements) => {
-                _ = add_elements(&mut collection, &elements).await?
+            // The contents are freed before the commit needs memory of its own.
+            match payload {
+                Payload::String(_) => return Err(Refusal::WRONG_TYPE),
+                Payload::Collection(_, elements) => {
+                    _ = add_elements(&mut collection, &elements).await?
+                }
+                Payload::Stream(stream, additions) => {
+                    streams::import(&mut collection, &stream, &additions).await?
+                }
+                Payload::Array(elements) => elements.add_to(&mut collection).await?,
+                Payload::Module(reader) => collection = types::restore(collection, reader).await?,
             }
-            Payload::Stream(stream, additions) => {
-                streams::import(&mut collection, &stream, &additions).await?
-            }
-            Payload::Array(elements) => elements.add_to(&mut collection).await?,
-            Payload::Module(reader) => collection = types::restore(collection, reader).await?,
-        }
-        collection.expire_at = options.expire_at;
-        collection.notify(RESTORE);
-        collection.commit().await?;
-        Ok(true)
+            collection.expire_at = options.expire_at;
+            collection.notify(RESTORE);
+            collection.commit().await?;
+            Ok(true)
+        })
     }
 
     async fn restore_expired(&mut self, key: &[u8], options: &RestoreOptions) -> Result<bool> {
@@ -167,27 +170,31 @@ fn kind_of(payload: &Payload<'_>) -> Option<Kind> {
 }
 
 /// `None` for a hash whose fields have all expired.
-async fn payload_of(value: Peeked<'_>, dialect: Dialect) -> Result<Option<Vec<u8>>> {
-    let contents = match value {
-        Peeked::String(string) => Contents::String(string),
-        Peeked::Collection(mut collection) => match collection.kind() {
-            Kind::Builtin(Type::Stream) => {
-                let (contents, additions) = streams::export_whole(&mut collection).await?;
-                return dump::write_stream(contents, additions, dialect).ok_or(TOO_LARGE).map(Some);
-            }
-            Kind::Array => return dump::array::payload(&mut collection).await.map(Some),
-            Kind::Builtin(kind) => match LiveFields::of(&mut collection).await? {
-                None => contents_of(&mut collection, kind).await?,
-                Some(fields) if fields.len == 0 => return Ok(None),
-                Some(fields) => {
-                    return FieldWriter { dialect, fields }
-                        .payload(&mut collection)
-                        .await
+fn payload_of(value: Peeked<'_>, dialect: Dialect) -> Boxed<'_, Option<Vec<u8>>> {
+    Box::pin(async move {
+        let contents = match value {
+            Peeked::String(string) => Contents::String(string),
+            Peeked::Collection(mut collection) => match collection.kind() {
+                Kind::Builtin(Type::Stream) => {
+                    let (contents, additions) = streams::export_whole(&mut collection).await?;
+                    return dump::write_stream(contents, additions, dialect)
+                        .ok_or(TOO_LARGE)
                         .map(Some);
                 }
+                Kind::Array => return dump::array::payload(&mut collection).await.map(Some),
+                Kind::Builtin(kind) => match LiveFields::of(&mut collection).await? {
+                    None => contents_of(&mut collection, kind).await?,
+                    Some(fields) if fields.len == 0 => return Ok(None),
+                    Some(fields) => {
+                        return FieldWriter { dialect, fields }
+                            .payload(&mut collection)
+                            .await
+                            .map(Some);
+                    }
+                },
+                Kind::Module(name) => return types::dump(collection, name).await.map(Some),
             },
-            Kind::Module(name) => return types::dump(collection, name).await.map(Some),
-        },
-    };
-    dump::write(&contents).ok_or(TOO_LARGE).map(Some)
+        };
+        dump::write(&contents).ok_or(TOO_LARGE).map(Some)
+    })
 }

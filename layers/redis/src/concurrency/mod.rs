@@ -10,11 +10,11 @@ pub(crate) mod swap_seqlock;
 
 use std::pin::Pin;
 
-use ferrokit_protocol::refusal::Result;
+use ferrokit_protocol::refusal::Refusal;
 
 /// The future of an operation that is rare, recursive, or behind a trait object.
 ///
 /// Every crate that awaits an `async fn` compiles its body again, with all that it awaits. A function
 /// that returns this type is compiled once. Frequent operations use
 /// [`compiled_once`](ferrokit_primitives::compiled_once), which does not allocate.
-pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
+pub type Boxed<'a, T, E = Refusal> = Pin<Box<dyn Future<Output = Result<T, E>> + Send + 'a>>;

@@ -1,9 +1,8 @@
 //! The entries that tell consumers of a move. They bypass the journal, because they must precede the
 //! records that wait there.
 
-use ferrokit_protocol::refusal::Result;
-
 use super::entry::{EntryFields, Place};
+use crate::concurrency::Boxed;
 use crate::datatypes::streams::feed::Appender;
 use crate::db::Db;
 use crate::layout::changes::{Changes, Item, Op, Subject};
@@ -60,23 +59,25 @@ impl Marker {
 }
 
 /// Appends markers to a part of a feed. It creates an absent part.
-pub(super) async fn append(
-    db: &mut Db<'_>,
-    feed: &Feed,
-    part: &[u8],
-    markers: &[Marker],
-) -> Result<()> {
-    let time = db.store.now();
-    let mut stream = db.write_collection(part, Type::Stream).await?;
-    let mut appender = Appender::new(&mut stream)?;
-    let mut buffer = Vec::new();
-    for marker in markers {
-        let encoded = marker.encode(feed);
-        let change = Changes::new(&encoded).next().ok_or_else(damaged)?;
-        let place = Place { time, transaction: 0, sequence: appender.entries_added() + 1 };
-        let fields = EntryFields::new(&mut buffer, &change, place, false);
-        appender.append(time.0.max(marker.earliest_millis()), &fields.pairs()).await?;
-    }
-    appender.trim(feed.options.max_len, feed.options.when_full == WhenFull::Refuse).await?;
-    appender.commit().await
+pub(super) fn append<'a>(
+    db: &'a mut Db<'_>,
+    feed: &'a Feed,
+    part: &'a [u8],
+    markers: &'a [Marker],
+) -> Boxed<'a, ()> {
+    Box::pin(async move {
+        let time = db.store.now();
+        let mut stream = db.write_collection(part, Type::Stream).await?;
+        let mut appender = Appender::new(&mut stream)?;
+        let mut buffer = Vec::new();
+        for marker in markers {
+            let encoded = marker.encode(feed);
+            let change = Changes::new(&encoded).next().ok_or_else(damaged)?;
+            let place = Place { time, transaction: 0, sequence: appender.entries_added() + 1 };
+            let fields = EntryFields::new(&mut buffer, &change, place, false);
+            appender.append(time.0.max(marker.earliest_millis()), &fields.pairs()).await?;
+        }
+        appender.trim(feed.options.max_len, feed.options.when_full == WhenFull::Refuse).await?;
+        appender.commit().await
+    })
 }

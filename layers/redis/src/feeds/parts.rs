@@ -13,6 +13,7 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::definitions::FeedChange;
 use super::markers::{self, Marker, Parent};
+use crate::concurrency::Boxed;
 use crate::concurrency::reservation::Selection;
 use crate::datatypes::streams::GroupPosition;
 use crate::datatypes::streams::transfer::Counters;
@@ -70,14 +71,20 @@ impl Store {
         if self.is_replica() || readers.failure.is_none() && !readers.lags_behind_slots() {
             return Ok(());
         }
-        let mut tally = Tally::default();
-        let mut db = self.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally).unnoticed();
-        let mut change = Box::pin(db.lock_feeds()).await?;
-        let Some(shift) = change.take_shift(sharding) else { return Ok(()) };
-        Box::pin(change.follow(&mut db, &shift)).await?;
-        // The purge that frees a full device waits for this.
-        shrinking(true, Box::pin(change.commit(&mut db))).await?;
-        Ok(self.committed(tally.ticket).await?)
+        self.shift_parts(sharding).await
+    }
+
+    fn shift_parts<'a>(&'a self, sharding: &'a dyn Sharding) -> Boxed<'a, ()> {
+        Box::pin(async move {
+            let mut tally = Tally::default();
+            let mut db = self.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally).unnoticed();
+            let mut change = Box::pin(db.lock_feeds()).await?;
+            let Some(shift) = change.take_shift(sharding) else { return Ok(()) };
+            Box::pin(change.follow(&mut db, &shift)).await?;
+            // The purge that frees a full device waits for this.
+            shrinking(true, Box::pin(change.commit(&mut db))).await?;
+            Ok(self.committed(tally.ticket).await?)
+        })
     }
 
     /// Removes the closed parts that are consumed, or that exceed the retention of their feed.
@@ -267,13 +274,18 @@ impl FeedChange<'_> {
 }
 
 /// The last id of a part, and the names of its groups.
-pub(super) async fn end_of(db: &mut Db<'_>, part: &[u8]) -> Result<(StreamId, Vec<Vec<u8>>)> {
-    let stream = db.read_collection(part, Type::Stream).await?;
-    let last_id = Counters::of(&stream)?.last_id;
-    let exists = stream.exists();
-    drop(stream);
-    let groups = if exists { db.stream_groups(part).await? } else { Vec::new() };
-    Ok((last_id, groups.into_iter().map(|group| group.name).collect()))
+pub(super) fn end_of<'a>(
+    db: &'a mut Db<'_>,
+    part: &'a [u8],
+) -> Boxed<'a, (StreamId, Vec<Vec<u8>>)> {
+    Box::pin(async move {
+        let stream = db.read_collection(part, Type::Stream).await?;
+        let last_id = Counters::of(&stream)?.last_id;
+        let exists = stream.exists();
+        drop(stream);
+        let groups = if exists { db.stream_groups(part).await? } else { Vec::new() };
+        Ok((last_id, groups.into_iter().map(|group| group.name).collect()))
+    })
 }
 
 /// The tag is random, so that no two parts ever have one key.

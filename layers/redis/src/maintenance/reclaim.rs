@@ -80,16 +80,19 @@ impl Store {
         }
     }
 
-    async fn reclaim_step_for(&self, urgency: Urgency, tally: &mut Tally) -> Result<()> {
-        self.pause().await;
-        let reclaimer = self.reclaimer();
-        let mut db = self.db(OWNERS, ClientId::default(), tally);
-        let has_worked = reclaimer.progress().lock().await.step(&mut db).await?;
-        // Under a steady load there may always be other work.
-        if !has_worked || reclaimer.busiest_key().is_some_and(|(_, count)| count > BACKLOG_MAX) {
-            Box::pin(judge_busy_key(&mut db, urgency)).await?;
-        }
-        Ok(())
+    fn reclaim_step_for<'a>(&'a self, urgency: Urgency, tally: &'a mut Tally) -> Boxed<'a, ()> {
+        Box::pin(async move {
+            self.pause().await;
+            let reclaimer = self.reclaimer();
+            let mut db = self.db(OWNERS, ClientId::default(), tally);
+            let has_worked = reclaimer.progress().lock().await.step(&mut db).await?;
+            // Under a steady load there may always be other work.
+            if !has_worked || reclaimer.busiest_key().is_some_and(|(_, count)| count > BACKLOG_MAX)
+            {
+                Box::pin(judge_busy_key(&mut db, urgency)).await?;
+            }
+            Ok(())
+        })
     }
 
     /// The reclaimer's part of the expiry cycle.

@@ -10,6 +10,7 @@ use super::load_value::{Failure, Outcome, ValueLoader};
 use super::module_data::{self, ModuleData};
 use super::opcodes;
 use super::report::{LISTED_MAX, PROGRESS_BYTES, Progress, RdbError, SkipReason, Skipped, shown};
+use crate::concurrency::Boxed;
 use crate::concurrency::reservation::Selection;
 use crate::dump::source::{STRING_BYTES_MAX, Source};
 use crate::dump::{Dialect, DumpError, functions, module};
@@ -168,28 +169,30 @@ struct Loader<'a> {
 }
 
 impl Loader<'_> {
-    async fn read_records(&mut self) -> Result<(), RdbError> {
-        loop {
-            let input = &mut self.values.input;
-            let start = input.offset();
-            let [opcode] = input.array().map_err(|_| input.error(String::new()))?;
-            match opcode {
-                opcodes::END => return Ok(()),
-                functions::EARLY_LIBRARY => {
-                    let why = "it has functions of a release candidate of Redis 7.0";
-                    return Err(input.error(why.to_owned()));
+    fn read_records(&mut self) -> Boxed<'_, (), RdbError> {
+        Box::pin(async move {
+            loop {
+                let input = &mut self.values.input;
+                let start = input.offset();
+                let [opcode] = input.array().map_err(|_| input.error(String::new()))?;
+                match opcode {
+                    opcodes::END => return Ok(()),
+                    functions::EARLY_LIBRARY => {
+                        let why = "it has functions of a release candidate of Redis 7.0";
+                        return Err(input.error(why.to_owned()));
+                    }
+                    opcodes::KEY_METADATA.. => self.read_other_record(opcode).map_err(|_| {
+                        let why = format!("the record {opcode} at offset {start} is malformed");
+                        self.values.input.error(why)
+                    })?,
+                    _ => match self.read_key(opcode).await {
+                        Ok(()) => {}
+                        Err(failure) => return Err(self.explain(failure, start)),
+                    },
                 }
-                opcodes::KEY_METADATA.. => self.read_other_record(opcode).map_err(|_| {
-                    let why = format!("the record {opcode} at offset {start} is malformed");
-                    self.values.input.error(why)
-                })?,
-                _ => match self.read_key(opcode).await {
-                    Ok(()) => {}
-                    Err(failure) => return Err(self.explain(failure, start)),
-                },
+                self.values.tell_progress(PROGRESS_BYTES);
             }
-            self.values.tell_progress(PROGRESS_BYTES);
-        }
+        })
     }
 
     fn explain(&mut self, failure: Failure, start: u64) -> RdbError {

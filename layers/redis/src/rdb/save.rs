@@ -14,6 +14,7 @@ use super::report::{LISTED_MAX, Progress, RdbError, Skipped};
 use super::save_value::{begin_key, write_collection};
 use super::{marker, opcodes};
 use crate::collection::Peeked;
+use crate::concurrency::Boxed;
 use crate::db::Db;
 use crate::dump::type_bytes::STRING;
 use crate::dump::{Compression, Dialect, functions, push_number, push_string};
@@ -239,49 +240,55 @@ impl<'a> Saver<'a> {
     }
 
     /// Without writes, a sweep visits each key once.
-    async fn write_database(&mut self, database: KeyspaceId) -> Result<(), RdbError> {
-        let mut start = self.start_of(database).await?;
-        let mut tally = Tally::default();
-        let mut db = self.store.db(database, ClientId::default(), &mut tally).unnoticed();
-        let mut next = Some(SweepCursor::start());
-        while let Some(cursor) = next {
-            let output = &mut self.output;
-            let mut others = Vec::new();
-            // The engine may hold locks, so the visitor only fills the buffer.
-            let mut visit = |key: &[u8], entry: Entry<'_>| {
-                if !(self.is_selected)(key) {
-                    return;
-                }
-                // A server with fewer databases refuses a file that only selects one that it lacks.
-                output.buffer.append(&mut start);
-                match Value::decode(entry.value).as_string() {
-                    Some(string) if string.len() <= SWEPT_STRING_BYTES_MAX => {
-                        begin_key(output, STRING, key, entry.expire_at);
-                        push_string(&mut output.buffer, string, Compression::of_element(string));
+    fn write_database(&mut self, database: KeyspaceId) -> Boxed<'_, (), RdbError> {
+        Box::pin(async move {
+            let mut start = Self::start_of(self.store, database).await?;
+            let mut tally = Tally::default();
+            let mut db = self.store.db(database, ClientId::default(), &mut tally).unnoticed();
+            let mut next = Some(SweepCursor::start());
+            while let Some(cursor) = next {
+                let output = &mut self.output;
+                let mut others = Vec::new();
+                // The engine may hold locks, so the visitor only fills the buffer.
+                let mut visit = |key: &[u8], entry: Entry<'_>| {
+                    if !(self.is_selected)(key) {
+                        return;
                     }
-                    _ => others.push((key.to_vec(), entry.expire_at)),
+                    // A server with fewer databases refuses a file that only selects one that it lacks.
+                    output.buffer.append(&mut start);
+                    match Value::decode(entry.value).as_string() {
+                        Some(string) if string.len() <= SWEPT_STRING_BYTES_MAX => {
+                            begin_key(output, STRING, key, entry.expire_at);
+                            push_string(
+                                &mut output.buffer,
+                                string,
+                                Compression::of_element(string),
+                            );
+                        }
+                        _ => others.push((key.to_vec(), entry.expire_at)),
+                    }
+                };
+                let (swept, damage) =
+                    skipping_damage(db.sweep(&cursor, SWEPT_AT_ONCE, &mut visit)).await;
+                next = swept?.next;
+                damage.into_iter().try_for_each(|error| self.pass_damage(error))?;
+                self.output.pass_on_if_full();
+                for (key, expire_at) in others {
+                    self.output.check()?;
+                    match self.damage {
+                        Some(_) => self.write_key_if_sound(&mut db, &key, expire_at).await?,
+                        None => self.write_key(&mut db, &key, expire_at).await?,
+                    }
                 }
-            };
-            let (swept, damage) =
-                skipping_damage(db.sweep(&cursor, SWEPT_AT_ONCE, &mut visit)).await;
-            next = swept?.next;
-            damage.into_iter().try_for_each(|error| self.pass_damage(error))?;
-            self.output.pass_on_if_full();
-            for (key, expire_at) in others {
                 self.output.check()?;
-                match self.damage {
-                    Some(_) => self.write_key_if_sound(&mut db, &key, expire_at).await?,
-                    None => self.write_key(&mut db, &key, expire_at).await?,
-                }
             }
-            self.output.check()?;
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// The records before the first key of a database.
-    async fn start_of(&self, database: KeyspaceId) -> Result<Vec<u8>, RdbError> {
-        let engine = self.store.engine();
+    async fn start_of(store: &Store, database: KeyspaceId) -> Result<Vec<u8>, RdbError> {
+        let engine = store.engine();
         let mut start = vec![opcodes::DATABASE];
         push_number(&mut start, database.0.into());
         if engine.capabilities().exact_len {

@@ -13,6 +13,7 @@ use super::deadlines::DeadlineExport;
 use super::feed::VisibleFeed;
 use super::partitions::{PartitionExports, Portion};
 use super::{CHUNK_BYTES, DATABASE, PAYLOADS};
+use crate::concurrency::Boxed;
 use crate::concurrency::reservation::{Reservation, Selection};
 use crate::db::Listing;
 use crate::feeds::Frozen;
@@ -354,19 +355,25 @@ impl Round {
         self.chunk.len() >= CHUNK_BYTES
     }
 
-    async fn read_chunk(&mut self, store: &Store, selection: &Selection) -> Result<Vec<u8>> {
-        self.chunk.reserve(CHUNK_BYTES + CHUNK_BYTES / 8);
-        for _ in 0..CHUNK_READS {
-            if self.is_done() || self.is_full() {
-                break;
+    fn read_chunk<'a>(
+        &'a mut self,
+        store: &'a Store,
+        selection: &'a Selection,
+    ) -> Boxed<'a, Vec<u8>> {
+        Box::pin(async move {
+            self.chunk.reserve(CHUNK_BYTES + CHUNK_BYTES / 8);
+            for _ in 0..CHUNK_READS {
+                if self.is_done() || self.is_full() {
+                    break;
+                }
+                self.read_some(store, selection).await?;
             }
-            self.read_some(store, selection).await?;
-        }
-        let mut chunk = std::mem::take(&mut self.chunk);
-        if !chunk.is_empty() {
-            encode_batch_end(&mut chunk, ChangePosition::default());
-        }
-        Ok(chunk)
+            let mut chunk = std::mem::take(&mut self.chunk);
+            if !chunk.is_empty() {
+                encode_batch_end(&mut chunk, ChangePosition::default());
+            }
+            Ok(chunk)
+        })
     }
 
     async fn read_some(&mut self, store: &Store, selection: &Selection) -> Result<()> {

@@ -5,10 +5,11 @@
 use std::collections::BTreeSet;
 
 use ferrokit_engine::{
-    Change, Delta, Durability, KeyspaceId, KvEngineExt, Result, WriteOptions, shrinking,
+    Change, Delta, Durability, Error, KeyspaceId, KvEngineExt, Result, WriteOptions, shrinking,
 };
 
 use super::overlay::MARKER;
+use crate::concurrency::Boxed;
 use crate::layout::keyspaces::{REPLICATION, TWINS, locate, twin_of};
 use crate::store::Store;
 
@@ -44,11 +45,13 @@ impl Store {
     }
 
     /// These steps free space, so a full device takes them.
-    pub(crate) async fn commit_step(&self, change: Change<'_>) -> Result<()> {
-        let least = self.own_engine().capabilities().strongest_durability.min(Durability::Os);
-        // An engine may otherwise count a marker as removed twice, after a crash.
-        let options = WriteOptions::with_durability(least).reporting_existed();
-        shrinking(true, self.commit_deltas(&[Delta::Change(change)], &options)).await.map(drop)
+    pub(crate) fn commit_step<'a>(&'a self, change: Change<'a>) -> Boxed<'a, (), Error> {
+        Box::pin(async move {
+            let least = self.own_engine().capabilities().strongest_durability.min(Durability::Os);
+            // An engine may otherwise count a marker as removed twice, after a crash.
+            let options = WriteOptions::with_durability(least).reporting_existed();
+            shrinking(true, self.commit_deltas(&[Delta::Change(change)], &options)).await.map(drop)
+        })
     }
 
     /// Returns a record about replication. Such records stay in their store.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ferrokit_primitives::sort;
 use ferrokit_redis::Refusal;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::time::{sleep, timeout};
 
 use super::admission::{Side, admit};
@@ -28,63 +28,67 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const PIPE_BYTES: usize = 64 << 10;
 
 impl Primary {
-    pub(crate) async fn add(self: Arc<Self>, address: String) -> Result<()> {
-        let first = self.meet(&address, "", None).await?;
-        let name = first.peer.name.clone();
-        let announced = first.peer.servers.own.clone();
-        if first.peer.writer == self.local.writer() {
-            return Err(failure(format!("{address} is this server itself")));
-        }
-        if name == self.local.name() {
-            return Err(failure(format!(
-                "the server at {address} has the same region name, {name}"
-            )));
-        }
-        // The route must be there before the first link is dialed.
-        let routes = self.record().routes_to(&name).to_vec();
-        self.update(&|record| {
-            record.add_route(&name, &address, &announced);
-            Ok(())
-        })
-        .await?;
-        if let Err(error) = Box::pin(self.negotiate(first)).await {
+    pub(crate) fn add(self: Arc<Self>, address: String) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            let first = self.meet(&address, "", None).await?;
+            let name = first.peer.name.clone();
+            let announced = first.peer.servers.own.clone();
+            if first.peer.writer == self.local.writer() {
+                return Err(failure(format!("{address} is this server itself")));
+            }
+            if name == self.local.name() {
+                return Err(failure(format!(
+                    "the server at {address} has the same region name, {name}"
+                )));
+            }
+            // The route must be there before the first link is dialed.
+            let routes = self.record().routes_to(&name).to_vec();
             self.update(&|record| {
-                record.routes.insert(name.clone(), routes.clone());
-                record.routes.retain(|_, routes| !routes.is_empty());
+                record.add_route(&name, &address, &announced);
                 Ok(())
             })
             .await?;
-            return Err(error);
-        }
-        self.state().redials += 1;
-        tokio::join!(self.tell(&[]), self.await_link(&name));
-        Ok(())
-    }
-
-    pub(crate) async fn remove(self: Arc<Self>, name: String) -> Result<()> {
-        if self.refresh_slots().1.is_empty() {
-            return Err(failure("this shard has no slots, and takes no part in the regions"));
-        }
-        let is_own = name == self.local.name();
-        let before = self.record();
-        let peers = before.peers().map(|(peer, _)| peer.as_str());
-        let affected: Vec<&str> = peers.filter(|peer| is_own || *peer == name).collect();
-        self.update(&|record| {
-            let is_known = record.mesh.members.contains_key(&name);
-            let can_remove = is_own || is_known && record.mesh.has(&record.name);
-            if !can_remove {
-                return Err(no_such_region(&name));
+            if let Err(error) = Box::pin(self.negotiate(first)).await {
+                self.update(&|record| {
+                    record.routes.insert(name.clone(), routes.clone());
+                    record.routes.retain(|_, routes| !routes.is_empty());
+                    Ok(())
+                })
+                .await?;
+                return Err(error);
             }
-            if is_known {
-                let standing = record.mesh.standing(&name).removed(is_own, record.data_round());
-                record.mesh.raise(&name, standing);
-            }
+            self.state().redials += 1;
+            tokio::join!(self.tell(&[]), self.await_link(&name));
             Ok(())
         })
-        .await?;
-        self.site.secured().await?;
-        self.tell(&affected).await;
-        Ok(())
+    }
+
+    pub(crate) fn remove(self: Arc<Self>, name: String) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            if self.refresh_slots().1.is_empty() {
+                return Err(failure("this shard has no slots, and takes no part in the regions"));
+            }
+            let is_own = name == self.local.name();
+            let before = self.record();
+            let peers = before.peers().map(|(peer, _)| peer.as_str());
+            let affected: Vec<&str> = peers.filter(|peer| is_own || *peer == name).collect();
+            self.update(&|record| {
+                let is_known = record.mesh.members.contains_key(&name);
+                let can_remove = is_own || is_known && record.mesh.has(&record.name);
+                if !can_remove {
+                    return Err(no_such_region(&name));
+                }
+                if is_known {
+                    let standing = record.mesh.standing(&name).removed(is_own, record.data_round());
+                    record.mesh.raise(&name, standing);
+                }
+                Ok(())
+            })
+            .await?;
+            self.site.secured().await?;
+            self.tell(&affected).await;
+            Ok(())
+        })
     }
 
     pub(crate) fn pause(&self, name: &str, is_paused: bool) -> Result<()> {

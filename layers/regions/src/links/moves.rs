@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ferrokit_primitives::sort;
+use futures_util::future::BoxFuture;
 
 use super::Primary;
 use crate::Result;
@@ -13,28 +14,30 @@ const ROUNDS_APART_MAX: u64 = 4;
 
 impl Primary {
     /// Prepares for keys and shadows from the shard with this record.
-    pub(crate) async fn admit_move(self: Arc<Self>, source: Record) -> Result<()> {
-        if source.name != self.local.name() || source.scope != *self.local.scope() {
-            return Err(failure("the shards differ in their region or in their shared keys"));
-        }
-        if source.stale.is_some() {
-            return Err(failure("the source is copying from another region"));
-        }
-        let is_first = self.refresh_slots().1.is_empty();
-        if is_first {
-            // Its stamps may be from another mesh. The owners of its keys have their shadows.
-            self.drop_log().await?;
-        }
-        self.update(&|record| {
-            if is_first {
-                let routes = std::mem::take(&mut record.routes);
-                *record = Record { acknowledged: Default::default(), ..source.clone() };
-                record.routes.extend(routes);
-                return Ok(());
+    pub(crate) fn admit_move(self: Arc<Self>, source: Record) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            if source.name != self.local.name() || source.scope != *self.local.scope() {
+                return Err(failure("the shards differ in their region or in their shared keys"));
             }
-            prepare(record, &source)
+            if source.stale.is_some() {
+                return Err(failure("the source is copying from another region"));
+            }
+            let is_first = self.refresh_slots().1.is_empty();
+            if is_first {
+                // Its stamps may be from another mesh. The owners of its keys have their shadows.
+                self.drop_log().await?;
+            }
+            self.update(&|record| {
+                if is_first {
+                    let routes = std::mem::take(&mut record.routes);
+                    *record = Record { acknowledged: Default::default(), ..source.clone() };
+                    record.routes.extend(routes);
+                    return Ok(());
+                }
+                prepare(record, &source)
+            })
+            .await
         })
-        .await
     }
 }
 

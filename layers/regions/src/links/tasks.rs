@@ -18,6 +18,16 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 type Task = BoxFuture<'static, ()>;
 type Job = fn(&Arc<Primary>) -> BoxFuture<'_, Result<()>>;
 
+/// A static is compiled in this crate, and not in the one that awaits [`Primary::run`].
+static JOBS: [Job; 6] = [
+    |primary| Box::pin(primary.keep_dialing()),
+    |primary| Box::pin(primary.keep_advancing()),
+    |primary| Box::pin(primary.keep_copying()),
+    |primary| Box::pin(primary.keep_settling()),
+    |primary| Box::pin(primary.keep_trimming()),
+    |primary| Box::pin(primary.keep_recording()),
+];
+
 /// Hands futures from any thread to [`Primary::run`].
 pub(crate) struct Tasks {
     queue: mpsc::Sender<Task>,
@@ -64,16 +74,8 @@ impl Primary {
         if queued.is_closed() {
             return;
         }
-        let jobs: [Job; 6] = [
-            |primary| Box::pin(primary.keep_dialing()),
-            |primary| Box::pin(primary.keep_advancing()),
-            |primary| Box::pin(primary.keep_copying()),
-            |primary| Box::pin(primary.keep_settling()),
-            |primary| Box::pin(primary.keep_trimming()),
-            |primary| Box::pin(primary.keep_recording()),
-        ];
         let mut running: JoinSet<()> =
-            jobs.into_iter().map(|job| Arc::clone(self).repeat(job)).collect();
+            JOBS.into_iter().map(|job| Arc::clone(self).repeat(job)).collect();
         loop {
             tokio::select! {
                 biased;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ferrokit_redis::Store;
+use futures_util::future::BoxFuture;
 
 use crate::Result;
 use crate::copying::check_shareable;
@@ -18,7 +19,7 @@ pub struct Region {
 impl Region {
     /// Reads or makes the record, and becomes the store's replicator.
     pub async fn open(store: Arc<Store>, options: Options, site: Arc<dyn Site>) -> Result<Self> {
-        let record = Box::pin(find_record(&store, &options)).await?;
+        let record = find_record(&store, &options).await?;
         let primary = Box::pin(Primary::open(store, options, site, record)).await?;
         Ok(Self { primary: Arc::new(primary) })
     }
@@ -40,12 +41,12 @@ impl Region {
 
     /// Links this region with the one at `host:port`. A copy may still run afterwards.
     pub async fn add(&self, address: &str) -> Result<()> {
-        self.primary.tasks.call(Box::pin(Arc::clone(&self.primary).add(address.to_owned()))).await
+        self.primary.tasks.call(Arc::clone(&self.primary).add(address.to_owned())).await
     }
 
     /// Removes a region from the mesh. With its own name, this one leaves.
     pub async fn remove(&self, name: &str) -> Result<()> {
-        self.primary.tasks.call(Box::pin(Arc::clone(&self.primary).remove(name.to_owned()))).await
+        self.primary.tasks.call(Arc::clone(&self.primary).remove(name.to_owned())).await
     }
 
     /// Stops or resumes this server's links with a region, in both directions.
@@ -93,7 +94,7 @@ impl Region {
     /// the source is frozen. After an error, the move can be tried again later.
     pub async fn admit_move(&self, record: &[u8]) -> Result<()> {
         let source = Record::decode(record)?;
-        self.primary.tasks.call(Box::pin(Arc::clone(&self.primary).admit_move(source))).await
+        self.primary.tasks.call(Arc::clone(&self.primary).admit_move(source)).await
     }
 }
 
@@ -103,22 +104,29 @@ pub async fn stored(store: &Store) -> Result<Option<(String, Scope)>> {
 }
 
 /// Returns the store's record, or a new one. Keys that become shared must have a merge rule.
-async fn find_record(store: &Store, options: &Options) -> Result<Record> {
-    let Options { name, scope, .. } = options;
-    if !is_name(name) {
-        return Err(failure("the name of a region has 1 to 64 letters, digits, '-', '_' or '.'"));
-    }
-    let mut found = Record::load_restored(store, name).await?;
-    if found.is_none() {
-        found = Record::load(store).await?;
-    }
-    let new = || Record { name: name.clone(), round: Round::FIRST, ..Record::default() };
-    let record = found.unwrap_or_else(new);
-    if record.name != *name {
-        return Err(failure(format!("the store belongs to region {}, not {name}", record.name)));
-    }
-    if !record.scope.covers(scope) || store.restored_region().await?.is_some() {
-        check_shareable(store, scope).await?;
-    }
-    Ok(record)
+fn find_record<'a>(store: &'a Store, options: &'a Options) -> BoxFuture<'a, Result<Record>> {
+    Box::pin(async move {
+        let Options { name, scope, .. } = options;
+        if !is_name(name) {
+            return Err(failure(
+                "the name of a region has 1 to 64 letters, digits, '-', '_' or '.'",
+            ));
+        }
+        let mut found = Record::load_restored(store, name).await?;
+        if found.is_none() {
+            found = Record::load(store).await?;
+        }
+        let new = || Record { name: name.clone(), round: Round::FIRST, ..Record::default() };
+        let record = found.unwrap_or_else(new);
+        if record.name != *name {
+            return Err(failure(format!(
+                "the store belongs to region {}, not {name}",
+                record.name
+            )));
+        }
+        if !record.scope.covers(scope) || store.restored_region().await?.is_some() {
+            check_shareable(store, scope).await?;
+        }
+        Ok(record)
+    })
 }
