@@ -15,22 +15,12 @@ const fn tables() -> [[u64; 256]; STEP_BYTES] {
     while byte < 256 {
         let mut checksum = byte as u64;
         let mut bit = 0;
-        while bit < 8 {
+        while bit < 8 * STEP_BYTES {
             checksum = checksum >> 1 ^ if checksum & 1 == 1 { POLYNOMIAL } else { 0 };
+            tables[bit / 8][byte] = checksum;
             bit += 1;
         }
-        tables[0][byte] = checksum;
         byte += 1;
-    }
-    let mut zeros = 1;
-    while zeros < STEP_BYTES {
-        let mut byte = 0;
-        while byte < 256 {
-            let before = tables[zeros - 1][byte];
-            tables[zeros][byte] = before >> 8 ^ tables[0][before as usize & 0xff];
-            byte += 1;
-        }
-        zeros += 1;
     }
     tables
 }

@@ -12,6 +12,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use ferrokit_engine::Clock;
+pub use ferrokit_primitives::pace::give_way;
 
 /// How long a thread works without a pause. It is short, because an executor may look at its timers
 /// only after some dozens of polls.
@@ -76,11 +77,6 @@ pub async fn before<T>(
         Poll::Pending => deadline.as_mut().poll(cx).map(|()| None),
     })
     .await
-}
-
-/// Lets the other tasks of this thread run once.
-pub async fn give_way() {
-    ferrokit_primitives::pace::give_way().await;
 }
 
 #[cfg(test)]

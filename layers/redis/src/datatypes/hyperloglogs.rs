@@ -13,16 +13,13 @@ const PF_ADD: Event = Event::string("pfadd");
 const RAISING: &Intent = &Intent::counting(Counting::Registers);
 
 /// Unites the visited HyperLogLogs. The first refusal in the order of the keys counts.
+#[derive(Default)]
 struct UnionVisitor {
     union: Union,
     refused: Option<(usize, Refusal)>,
 }
 
 impl UnionVisitor {
-    fn new() -> Self {
-        Self { union: Union::new(), refused: None }
-    }
-
     fn finish(self) -> Result<Union> {
         self.refused.map_or(Ok(self.union), |(_, refusal)| Err(refusal))
     }
@@ -30,7 +27,7 @@ impl UnionVisitor {
 
 impl ManyVisitor for UnionVisitor {
     fn restart(&mut self) {
-        *self = Self::new();
+        *self = Self::default();
     }
 
     fn visit(&mut self, index: usize, entry: Entry<'_>) {
@@ -90,7 +87,7 @@ impl Db<'_> {
     /// `WRONG_TYPE`, those of a string that is no HyperLogLog; the engine's errors.
     pub async fn pf_count(&mut self, keys: &[&[u8]]) -> Result<u64> {
         let [key] = keys else {
-            let mut uniting = UnionVisitor::new();
+            let mut uniting = UnionVisitor::default();
             self.look_up_many(keys, &mut uniting).await?;
             return Ok(uniting.finish()?.count());
         };
@@ -134,7 +131,7 @@ impl Db<'_> {
             std::iter::once(destination).chain(sources.iter().copied()).collect();
         let mut scope = self.begin(self.key_set(keys.iter().copied())).await;
         let mut db = self.within(&mut scope);
-        let mut uniting = UnionVisitor::new();
+        let mut uniting = UnionVisitor::default();
         db.look_up_many(&keys, &mut uniting).await?;
         let union = match uniting.finish() {
             Ok(union) => union,

@@ -128,7 +128,7 @@ impl<'a> Value<'a> {
     /// What OBJECT ENCODING returns.
     pub fn encoding(self) -> &'static str {
         match self {
-            Self::String { bytes, is_edited: false } if is_integer(bytes) => "int",
+            Self::String { bytes, is_edited: false } if parse_integer(bytes).is_some() => "int",
             Self::String { bytes, is_edited: false } if bytes.len() <= EMBEDDED_BYTES_MAX => {
                 "embstr"
             }
@@ -139,10 +139,6 @@ impl<'a> Value<'a> {
             Self::Unknown(_) => "unknown",
         }
     }
-}
-
-fn is_integer(bytes: &[u8]) -> bool {
-    bytes.len() <= 20 && parse_integer(bytes).is_some()
 }
 
 /// The stored form of a string. It is copied to `scratch` only if it needs a mark.

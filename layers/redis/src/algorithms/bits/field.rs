@@ -154,35 +154,25 @@ impl FieldProgram {
         let mut overflow = Overflow::Wrap;
         while let Some(word) = arguments.next() {
             let is = |name: &[u8]| word.eq_ignore_ascii_case(name);
-            let wanted = if is(b"get") {
-                2
-            } else if is(b"set") || is(b"incrby") {
-                3
-            } else if is(b"overflow") {
-                1
-            } else {
-                return Err(BitsError::Syntax);
-            };
-            let mut taken = [b"".as_slice(); 3];
-            for place in taken.iter_mut().take(wanted) {
-                *place = arguments.next().ok_or(BitsError::Syntax)?;
-            }
-            let [first, offset, number] = taken;
-            if wanted == 1 {
-                overflow = Overflow::parse(first)?;
+            let mut next = || arguments.next().ok_or(BitsError::Syntax);
+            if is(b"overflow") {
+                overflow = Overflow::parse(next()?)?;
                 continue;
             }
-            let field = FieldType::parse(first)?;
+            if !(is(b"get") || is(b"set") || is(b"incrby")) {
+                return Err(BitsError::Syntax);
+            }
+            // A missing argument is reported before a wrong one.
+            let field = next()?;
+            let offset = next()?;
+            let number = if is(b"get") { None } else { Some(next()?) };
+            let field = FieldType::parse(field)?;
             let offset = parse_field_offset(offset, field.bits, limit_bytes)?;
-            let action = if wanted == 2 {
-                Action::Get
-            } else {
-                let number = parse_integer(number).ok_or(BitsError::Integer)?;
-                if is(b"set") {
-                    Action::Set { number, overflow }
-                } else {
-                    Action::Add { delta: number, overflow }
-                }
+            let action = match number.map(parse_integer) {
+                None => Action::Get,
+                Some(None) => return Err(BitsError::Integer),
+                Some(Some(number)) if is(b"set") => Action::Set { number, overflow },
+                Some(Some(delta)) => Action::Add { delta, overflow },
             };
             program.push(Step { action, field, offset });
         }

@@ -95,11 +95,7 @@ fn within_limit(offset: i64, limit_bytes: u64) -> Result<u64, BitsError> {
 /// # Errors
 /// [`BitsError::Bit`].
 pub fn parse_bit(text: &[u8]) -> Result<bool, BitsError> {
-    match parse_integer(text) {
-        Some(0) => Ok(false),
-        Some(1) => Ok(true),
-        _ => Err(BitsError::Bit),
-    }
+    parse_wanted_bit(text).map_err(|_| BitsError::Bit)
 }
 
 /// Parses a bit to be searched for.

@@ -8,6 +8,8 @@
 
 use std::fmt::Write as _;
 
+use smallvec::SmallVec;
+
 use super::{HEADER_BYTES, Histogram, HyperLogLogError, REGISTERS};
 
 /// The longest run of zeros in one byte.
@@ -56,13 +58,12 @@ impl Run {
     }
 }
 
-/// Appends a run of zeros, 1 to 16,384.
-pub(super) fn push_zeros(out: &mut Vec<u8>, len: usize) {
-    if len <= SHORT_ZEROS_MAX {
-        out.push(len as u8 - 1);
-    } else {
-        let [high, low] = (len as u16 - 1).to_be_bytes();
-        out.extend_from_slice(&[high | 0x40, low]);
+/// Appends a run of up to 16,384 zeros.
+pub(super) fn push_zeros(out: &mut impl Extend<u8>, len: usize) {
+    if len > SHORT_ZEROS_MAX {
+        out.extend((0x4000 | (len as u16 - 1)).to_be_bytes());
+    } else if len > 0 {
+        out.extend([len as u8 - 1]);
     }
 }
 
@@ -162,21 +163,21 @@ pub(super) fn raise(
     }
     let Place { previous, at, first, run } = find(value, index)?;
     let last = first + run.len() - 1;
-    let mut split = Split::default();
+    // At most a number between two long runs of zeros.
+    let mut new = SmallVec::<[u8; 5]>::new();
     match run {
         Run::Zeros { .. } => {
-            split.zeros(index - first);
-            split.number(number, 1);
-            split.zeros(last - index);
+            push_zeros(&mut new, index - first);
+            new.push(numbers(number, 1));
+            push_zeros(&mut new, last - index);
         }
         Run::Numbers { number: before, .. } if before >= number => return Ok(Raised::Not),
         Run::Numbers { number: before, .. } => {
-            split.number(before, index - first);
-            split.number(number, 1);
-            split.number(before, last - index);
+            new.extend((first < index).then(|| numbers(before, index - first)));
+            new.push(numbers(number, 1));
+            new.extend((index < last).then(|| numbers(before, last - index)));
         }
     }
-    let new = split.as_slice();
     if new.len() > run.width() && value.len() + new.len() - run.width() > bytes_max {
         return Ok(Raised::NoRoom);
     }
@@ -208,40 +209,6 @@ fn find(value: &[u8], index: usize) -> Result<Place, HyperLogLogError> {
         previous = Some(at);
         at += run.width();
         first += run.len();
-    }
-}
-
-/// The replacement of one run: at most a number between two long runs of zeros.
-#[derive(Default)]
-struct Split {
-    bytes: [u8; 5],
-    len: usize,
-}
-
-impl Split {
-    fn as_slice(&self) -> &[u8] {
-        &self.bytes[..self.len]
-    }
-
-    fn push(&mut self, byte: u8) {
-        self.bytes[self.len] = byte;
-        self.len += 1;
-    }
-
-    fn number(&mut self, number: u8, len: usize) {
-        if len > 0 {
-            self.push(numbers(number, len));
-        }
-    }
-
-    fn zeros(&mut self, len: usize) {
-        if len > SHORT_ZEROS_MAX {
-            let [high, low] = (len as u16 - 1).to_be_bytes();
-            self.push(high | 0x40);
-            self.push(low);
-        } else if len > 0 {
-            self.push(len as u8 - 1);
-        }
     }
 }
 

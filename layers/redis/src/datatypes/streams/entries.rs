@@ -371,12 +371,7 @@ fn encode(node: u64, fields: &[(&[u8], &[u8])]) -> SmallVec<[u8; 256]> {
 }
 
 fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
-    Some((take_string(bytes)?, take_string(bytes)?))
-}
-
-fn take_string<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let len = usize::try_from(leb128::take(bytes)?).ok()?;
-    bytes.split_off(..len)
+    Some((leb128::take_bytes(bytes)?, leb128::take_bytes(bytes)?))
 }
 
 #[cfg(test)]
