@@ -5,13 +5,12 @@ use std::collections::HashMap;
 
 use ferrokit_protocol::refusal::Result;
 
-use super::{Scored, put_in_order};
+use super::{Scored, commit_result, put_in_order};
 use crate::collection::{ADDED_AT_ONCE, Collection, scored};
 use crate::datatypes::set_inputs::{SetInputs, nan_as_zero};
 use crate::datatypes::sets::SetOperation;
 use crate::db::Db;
 use crate::layout::value::Type;
-use crate::listeners::events::{Event, EventClass};
 
 /// How the scores that a member has in several inputs become one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -129,11 +128,7 @@ pub(super) async fn store_in_batches(
             merge_batch(&mut set, batch, aggregate).await?;
         }
         if !inputs.restart_if_expired(set.db()).await? {
-            let len = scored::len(&set);
-            if len > 0 {
-                set.notify(Event::new(EventClass::SORTED_SET, event));
-            }
-            return set.commit().await.map(|()| len);
+            return commit_result(&mut set, event).await;
         }
     }
 }

@@ -8,7 +8,7 @@ use ferrokit_protocol::score::Precision;
 
 use super::combine::{Combination, InputScores, combine, combine_atomically, store_in_batches};
 use super::ranges::{Interval, Selection, copy_range, ranks_of};
-use super::{AddConditions, Added, Scored, VisitScanned, commit, put_in_order};
+use super::{AddConditions, Added, Scored, VisitScanned, commit, commit_result, put_in_order};
 use crate::collection::End;
 use crate::collection::scored::{self, VisitScored, add_all};
 use crate::datatypes::set_inputs::SetInputs;
@@ -238,11 +238,7 @@ impl Db<'_> {
         let len = loop {
             let mut set = db.replace_collection(destination, Type::SortedSet).await?;
             if copy_range(&mut set, key, selection).await? {
-                let len = scored::len(&set);
-                if len > 0 {
-                    set.notify(Event::new(EventClass::SORTED_SET, "zrangestore"));
-                }
-                break set.commit().await.map(|()| len)?;
+                break commit_result(&mut set, "zrangestore").await?;
             }
         };
         self.commit(scope).await?;

@@ -66,3 +66,12 @@ async fn commit(set: &mut Collection<'_>, event: &'static str, affected: usize) 
     }
     Ok(affected)
 }
+
+/// Commits a set that replaces its key, with an event unless it is empty. Returns its size.
+async fn commit_result(set: &mut Collection<'_>, event: &'static str) -> Result<usize> {
+    let len = scored::len(set);
+    if len > 0 {
+        set.notify(Event::new(EventClass::SORTED_SET, event));
+    }
+    set.commit().await.map(|()| len)
+}

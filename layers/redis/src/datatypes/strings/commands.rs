@@ -117,10 +117,7 @@ impl Db<'_> {
         let is_set = condition.holds(self.put_if(key, stored, condition, expiry).await?);
         if is_set {
             self.notify_replaced(key, replaced, KeyType::STRING);
-            self.happened(SET, key);
-            if matches!(expiry, Expiry::At(_)) {
-                self.notify(EXPIRE, key);
-            }
+            self.notify_set(key, expiry);
         }
         Ok(is_set)
     }
@@ -165,12 +162,16 @@ impl Db<'_> {
         let is_set = outcome?;
         if is_set {
             self.notify_replaced(key, decision.existed.then_some(KeyType::STRING), KeyType::STRING);
-            self.happened(SET, key);
-            if matches!(options.expiry, Expiry::At(_)) {
-                self.notify(EXPIRE, key);
-            }
+            self.notify_set(key, options.expiry);
         }
         Ok(is_set)
+    }
+
+    fn notify_set(&mut self, key: &[u8], expiry: Expiry) {
+        self.happened(SET, key);
+        if matches!(expiry, Expiry::At(_)) {
+            self.notify(EXPIRE, key);
+        }
     }
 
     /// GETDEL: passes the string of a key to `visit` and removes the key. Returns whether it
@@ -185,11 +186,8 @@ impl Db<'_> {
     ) -> Result<bool> {
         let mut outcome = Ok(false);
         let mut change = |current: Option<Entry<'_>>, _: &mut Vec<u8>| {
-            let current = current.map(StringEntry::of).transpose();
-            if let Ok(before) = &current {
-                visit(before.map(|before| before.bytes));
-            }
-            outcome = current.map(|before| before.is_some());
+            outcome =
+                string_of(current).inspect(|before| visit(*before)).map(|before| before.is_some());
             if matches!(outcome, Ok(true)) { Update::Delete } else { Update::Keep }
         };
         self.update(key, &mut change).await?;
@@ -263,18 +261,15 @@ impl Db<'_> {
             let current = current.map(whole);
             let mut out = Vec::new();
             let mut writer = StringWriter::edited(&mut out);
-            let edited = current.map(StringEntry::of).transpose().and_then(|before| {
-                let bytes = before.map(|before| before.bytes);
-                Ok((edit(bytes, &mut writer)?, before.and_then(|before| before.expire_at)))
-            });
+            let edited = string_of(current).and_then(|before| edit(before, &mut writer));
             writer.finish();
             let (answer, update) = match edited {
-                Ok((Edit::Keep(answer), _)) => (Ok(answer), Update::Keep),
-                Ok((Edit::Put(answer), expire_at)) => {
+                Ok(Edit::Keep(answer)) => (Ok(answer), Update::Keep),
+                Ok(Edit::Put(answer)) => {
                     write_differences(splices, current.map_or(&[], |entry| entry.value), &out);
-                    (Ok(answer), Update::Put { expire_at })
+                    (Ok(answer), Update::Put { expire_at: current.and_then(|it| it.expire_at) })
                 }
-                Ok((Edit::Delete(answer), _)) => (Ok(answer), Update::Delete),
+                Ok(Edit::Delete(answer)) => (Ok(answer), Update::Delete),
                 Err(refusal) => (Err(refusal), Update::Keep),
             };
             outcome = Some(answer);
@@ -291,8 +286,8 @@ impl Db<'_> {
     pub async fn incr_by(&mut self, key: &[u8], delta: i64) -> Result<i64> {
         let mut outcome = Err(Refusal::NOT_AN_INTEGER);
         let mut change = |current: Option<Entry<'_>>, out: &mut Vec<u8>| {
-            outcome = current.map(StringEntry::of).transpose().and_then(|before| {
-                let before = before.map_or(Some(0), |before| parse_integer(before.bytes));
+            outcome = string_of(current).and_then(|before| {
+                let before = before.map_or(Some(0), parse_integer);
                 before.ok_or(Refusal::NOT_AN_INTEGER)?.checked_add(delta).ok_or(Refusal::OVERFLOW)
             });
             match &outcome {
@@ -316,9 +311,8 @@ impl Db<'_> {
     pub async fn incr_by_float(&mut self, key: &[u8], delta: Number) -> Result<String> {
         let mut outcome = Err(Refusal::NOT_A_FLOAT);
         let mut change = |current: Option<Entry<'_>>, out: &mut Vec<u8>| {
-            outcome = current.map(StringEntry::of).transpose().and_then(|before| {
-                let before =
-                    before.map_or(Some(Number::Fixed(0)), |before| Number::parse(before.bytes));
+            outcome = string_of(current).and_then(|before| {
+                let before = before.map_or(Some(Number::Fixed(0)), Number::parse);
                 decimal::add(before.ok_or(Refusal::NOT_A_FLOAT)?, delta).ok_or(Refusal::NOT_FINITE)
             });
             match &outcome {
@@ -532,12 +526,7 @@ impl Db<'_> {
         };
         let is_changed = self.update(key, &mut change).await?;
         match outcome? {
-            Rewrite::Put(expiry) => {
-                self.happened(Event::string("set"), key);
-                if matches!(expiry, Expiry::At(_)) {
-                    self.notify(Event::generic("expire"), key);
-                }
-            }
+            Rewrite::Put(expiry) => self.notify_set(key, expiry),
             Rewrite::Delete if is_changed => self.happened(Event::generic("del"), key),
             Rewrite::Delete | Rewrite::Keep => {}
         }
