@@ -291,9 +291,8 @@ fn log(cx: &mut Context<'_>) -> Outcome {
         reply.field("context").bulk(entry.denial.setting.name().as_bytes());
         reply.field("object").bulk(&entry.denial.object);
         reply.field("username").bulk(&entry.denial.user);
-        reply
-            .field("age-seconds")
-            .double(now.saturating_sub(entry.last_unix_millis) as f64 / 1000.0);
+        let age_millis = now.saturating_sub(entry.last_unix_millis);
+        reply.field("age-seconds").double(age_millis as f64 / 1000.0);
         reply.field("client-info").bulk(entry.client.as_bytes());
         reply.field("entry-id").integer(entry.id.cast_signed());
         reply.field("timestamp-created").integer(entry.first_unix_millis.cast_signed());

@@ -279,9 +279,8 @@ fn stats(cx: &mut Context<'_>) -> Outcome {
     for engine in engines {
         reply.field(engine).map(2);
         reply.field("libraries_count").count(libraries.of_engine(engine).count());
-        reply
-            .field("functions_count")
-            .count(libraries.of_engine(engine).map(|library| library.functions.len()).sum());
+        let functions = libraries.of_engine(engine).map(|library| library.functions.len());
+        reply.field("functions_count").count(functions.sum());
     }
     Ok(())
 }

@@ -187,10 +187,8 @@ async fn stats(cx: &mut Context<'_>) -> Outcome {
         cx.reply.field(name).double(value);
     }
     for (ratio_name, bytes_name, (ratio, bytes)) in overheads {
-        cx.reply.bulk(ratio_name.as_bytes());
-        cx.reply.double(ratio);
-        cx.reply.bulk(bytes_name.as_bytes());
-        cx.reply.integer(bytes);
+        cx.reply.field(ratio_name).double(ratio);
+        cx.reply.field(bytes_name).integer(bytes);
     }
     Ok(())
 }

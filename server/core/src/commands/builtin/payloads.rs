@@ -64,10 +64,8 @@ pub(super) fn declare(commands: &mut Commands) {
 const BUSY_KEY: Refusal = Refusal::text("BUSYKEY Target key name already exists.");
 
 async fn dump(cx: &mut Context<'_>) -> Outcome {
-    match cx.db.dump(cx.args.at(1)).await? {
-        Some(payload) => cx.reply.bulk(&payload),
-        None => cx.reply.null(),
-    }
+    let payload = cx.db.dump(cx.args.at(1)).await?;
+    cx.reply.bulk_or_null(payload.as_deref());
     Ok(())
 }
 

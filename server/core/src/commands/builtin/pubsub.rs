@@ -250,10 +250,7 @@ fn confirm_end(cx: &mut Context<'_>, kind: Kind, word: &[u8], name: Option<&[u8]
     let left = cx.session.subscriptions.as_ref().map_or(0, |it| it.count_with(kind));
     cx.reply.push(3);
     cx.reply.bulk(word);
-    match name {
-        Some(name) => cx.reply.bulk(name),
-        None => cx.reply.null(),
-    }
+    cx.reply.bulk_or_null(name);
     cx.reply.count(left);
 }
 

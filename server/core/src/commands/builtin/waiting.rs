@@ -83,12 +83,5 @@ pub(super) fn wait_as(
         number: cx.entry.number,
         request: request.to_owned(),
     });
-    cx.session.blocked = Some(Box::new(Blocked {
-        timeout,
-        reply: None,
-        is_answered: true,
-        retry,
-        errand: None,
-        suspension: None,
-    }));
+    cx.session.blocked = Some(Box::new(Blocked { timeout, retry, ..Blocked::by(None) }));
 }

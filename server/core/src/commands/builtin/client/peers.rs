@@ -1,7 +1,6 @@
 //! CLIENT LIST, KILL, PAUSE and UNBLOCK: the subcommands that concern other clients.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Categories, Flags, Outcome};
@@ -12,7 +11,7 @@ use crate::clients::client::{Client, Ending};
 use crate::clients::line::LastCommand;
 use crate::clients::pause::Paused;
 use crate::clients::wait_state::Unblocking;
-use crate::commands::builtin::help;
+use crate::commands::builtin::{help, waiting};
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::entry::Treatment;
@@ -186,16 +185,9 @@ fn pause(cx: &mut Context<'_>) -> Outcome {
         Some(b"write") => Paused::Writes,
         Some(_) => return Err(Refusal::text("ERR CLIENT PAUSE mode must be WRITE or ALL")),
     };
-    let millis = cx
-        .args
-        .integer(2)
-        .map_err(|_| Refusal::text("ERR timeout is not an integer or out of range"))?;
-    let millis = u64::try_from(millis).map_err(|_| Refusal::text("ERR timeout is negative"))?;
-    let now = cx.services.host.env.clock.now().0;
-    let end = now.checked_add(millis).and_then(|end| i64::try_from(end).ok());
-    end.ok_or(Refusal::text("ERR timeout is out of range"))?;
+    let length = waiting::millis(cx, 2)?.unwrap_or_default();
     let now = cx.services.monotonic();
-    cx.services.clients.pause.begin(what, now, now.saturating_add(Duration::from_millis(millis)));
+    cx.services.clients.pause.begin(what, now, now.saturating_add(length));
     cx.reply.ok();
     Ok(())
 }
