@@ -74,12 +74,6 @@ pub struct Export {
 pub(super) struct Rounds {
     changed_keys: HashSet<Key>,
     changed_pages: BTreeSet<Key>,
-    round: Round,
-}
-
-/// What is to be read, and what has been read of it.
-#[derive(Default)]
-struct Round {
     listing: Listing,
     keys: Vec<Key>,
     hooked_keys: Vec<Key>,
@@ -104,7 +98,7 @@ impl Export {
         // An earlier flush outdates the deadlines only when the relay has passed it.
         Box::pin(store.drain_journal()).await?;
         let mut own = Rounds::sweeping();
-        own.round.beside = BesideExport::begin(store).await?;
+        own.beside = BesideExport::begin(store).await?;
         if store.stores_deadlines().await? {
             own.deadlines().begin_sweep();
         }
@@ -121,8 +115,8 @@ impl Export {
 
     /// Replaces the sweep by all selected keys that there were at some moment after the beginning.
     pub fn skip_sweep(&mut self, keys: Vec<Box<[u8]>>) {
-        self.own.round.listing = Listing::default();
-        self.own.round.keys = keys;
+        self.own.listing = Listing::default();
+        self.own.keys = keys;
     }
 
     /// Also reads the selected keys of all tenants, in the same rounds. Call it before the first chunk,
@@ -241,76 +235,16 @@ impl Export {
     }
 }
 
-impl Rounds {
-    pub(super) fn sweeping() -> Self {
-        Self { round: Round { listing: Listing::begin(), ..Round::default() }, ..Self::default() }
-    }
-
-    pub(super) fn is_done(&self) -> bool {
-        self.round.is_done()
-    }
-
-    pub(super) fn deadlines(&mut self) -> &mut DeadlineExport {
-        &mut self.round.deadlines
-    }
-
-    /// The number of the entries that wait for the next round.
-    pub(super) fn changed(&self) -> usize {
-        self.changed_keys.len() + self.changed_pages.len() + self.round.beside.changed()
-    }
-
-    pub(super) async fn read_chunk(
-        &mut self,
-        store: &Store,
-        selection: &Selection,
-    ) -> Result<Vec<u8>> {
-        self.round.read_chunk(store, selection).await
-    }
-
-    /// Follows the change of one entry.
-    pub(super) fn note(&mut self, delta: &Delta<'_>, selection: &Selection) {
-        let Self { changed_keys, changed_pages, round } = self;
-        match delta.key() {
-            Some((DATABASE, key)) if selection(key) && !changed_keys.contains(key) => {
-                changed_keys.insert(key.into());
-            }
-            Some((PAGES, key)) => match id_of(PAGES, key).and_then(|id| round.carriers.get(&id)) {
-                Some(Carrier::Pages(_)) => _ = changed_pages.insert(key.into()),
-                Some(Carrier::Payload(owner)) => _ = changed_keys.insert(owner.clone()),
-                None => {}
-            },
-            Some((keyspace @ (SHADOWS | POSITIONS), name)) => {
-                round.beside.note(keyspace, name, selection)
-            }
-            // The key may have expired here, and not yet by the clock of the other store.
-            Some((DEADLINES, _)) => changed_keys.extend(round.deadlines.note(delta, selection)),
-            _ => {}
-        }
-    }
-
-    pub(super) fn take_changes_in(&mut self) {
-        let round = &mut self.round;
-        round.deadlines.take_changes_in();
-        round.beside.take_changes_in();
-        self.changed_keys.extend(round.keys.drain(..));
-        round.keys.extend(self.changed_keys.drain());
-        self.changed_pages.extend(round.pages.drain(..));
-        round.pages = std::mem::take(&mut self.changed_pages).into_iter().collect();
-        sort::by(&mut round.pages, |one, other| (other.len(), other).cmp(&(one.len(), one)));
-    }
-}
-
 /// Reads the selected keys of a store that nobody writes, such as a backup. It sends no records.
 pub struct StillExport {
     selection: Selection,
-    round: Round,
+    rounds: Rounds,
 }
 
 impl StillExport {
     /// `hooked` says which keys the other store has [hooks](Store::is_hooked) for.
     pub fn new(selection: Selection, hooked: Selection) -> Self {
-        let listing = Listing::begin();
-        Self { selection, round: Round { listing, hooked: Some(hooked), ..Round::default() } }
+        Self { selection, rounds: Rounds { hooked: Some(hooked), ..Rounds::sweeping() } }
     }
 
     /// The next chunk, which may be empty. `None` at the end.
@@ -318,10 +252,10 @@ impl StillExport {
     /// # Errors
     /// The engine's errors.
     pub async fn next(&mut self, store: &Store) -> Result<Option<Vec<u8>>> {
-        if self.round.is_done() {
+        if self.rounds.is_done() {
             return Ok(None);
         }
-        self.round.read_chunk(store, &self.selection).await.map(Some)
+        self.rounds.read_chunk(store, &self.selection).await.map(Some)
     }
 }
 
@@ -342,8 +276,51 @@ fn metadata_chunk(key: &[u8], value: &[u8]) -> Vec<u8> {
     chunk
 }
 
-impl Round {
-    fn is_done(&self) -> bool {
+impl Rounds {
+    pub(super) fn sweeping() -> Self {
+        Self { listing: Listing::begin(), ..Self::default() }
+    }
+
+    pub(super) fn deadlines(&mut self) -> &mut DeadlineExport {
+        &mut self.deadlines
+    }
+
+    /// The number of the entries that wait for the next round.
+    pub(super) fn changed(&self) -> usize {
+        self.changed_keys.len() + self.changed_pages.len() + self.beside.changed()
+    }
+
+    /// Follows the change of one entry.
+    pub(super) fn note(&mut self, delta: &Delta<'_>, selection: &Selection) {
+        match delta.key() {
+            Some((DATABASE, key)) if selection(key) && !self.changed_keys.contains(key) => {
+                self.changed_keys.insert(key.into());
+            }
+            Some((PAGES, key)) => match id_of(PAGES, key).and_then(|id| self.carriers.get(&id)) {
+                Some(Carrier::Pages(_)) => _ = self.changed_pages.insert(key.into()),
+                Some(Carrier::Payload(owner)) => _ = self.changed_keys.insert(owner.clone()),
+                None => {}
+            },
+            Some((keyspace @ (SHADOWS | POSITIONS), name)) => {
+                self.beside.note(keyspace, name, selection)
+            }
+            // The key may have expired here, and not yet by the clock of the other store.
+            Some((DEADLINES, _)) => self.changed_keys.extend(self.deadlines.note(delta, selection)),
+            _ => {}
+        }
+    }
+
+    pub(super) fn take_changes_in(&mut self) {
+        self.deadlines.take_changes_in();
+        self.beside.take_changes_in();
+        self.changed_keys.extend(self.keys.drain(..));
+        self.keys.extend(self.changed_keys.drain());
+        self.changed_pages.extend(self.pages.drain(..));
+        self.pages = std::mem::take(&mut self.changed_pages).into_iter().collect();
+        sort::by(&mut self.pages, |one, other| (other.len(), other).cmp(&(one.len(), one)));
+    }
+
+    pub(super) fn is_done(&self) -> bool {
         self.listing.is_done()
             && self.new_collections.is_empty()
             && self.deadlines.is_done()
@@ -355,7 +332,7 @@ impl Round {
         self.chunk.len() >= CHUNK_BYTES
     }
 
-    fn read_chunk<'a>(
+    pub(super) fn read_chunk<'a>(
         &'a mut self,
         store: &'a Store,
         selection: &'a Selection,
