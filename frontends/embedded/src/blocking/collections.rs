@@ -7,35 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use ferrokit_engine::block_on;
 
-use super::{Iter, blocking};
+use super::{Iter, blocking, handles};
 use crate::collections::{
     AddConditions, Added, Combination, ConsumerInfo, Elements, End, GroupInfo, GroupStart,
     PendingEntry, SetOperation, StreamEntry, StreamId,
 };
 use crate::{IntoKeyRange, Result, Ttl, UnixMillis};
-
-/// Defines blocking handles around the async ones of the same name.
-macro_rules! handles {
-    ($($handle:ident),*) => {$(
-        #[doc = concat!("[`crate::", stringify!($handle), "`], blocking.")]
-        #[derive(Debug, Clone)]
-        pub struct $handle<'a>(crate::$handle<'a>);
-
-        impl<'a> $handle<'a> {
-            /// The handle with futures.
-            pub fn as_async(&self) -> &crate::$handle<'a> {
-                &self.0
-            }
-        }
-
-        impl<'a> crate::$handle<'a> {
-            /// The handle without futures, in the same store or transaction.
-            pub fn blocking(self) -> $handle<'a> {
-                $handle(self)
-            }
-        }
-    )*};
-}
 
 /// Defines methods that iterate over the streams of the same name.
 macro_rules! iterators {
@@ -47,7 +24,7 @@ macro_rules! iterators {
     )*};
 }
 
-handles!(List, Hash, Set, SortedSet, Stream, Group, Consumer);
+handles!(collections: List, Hash, Set, SortedSet, Stream, Group, Consumer);
 
 impl<'a> List<'a> {
     blocking! { crate::List:

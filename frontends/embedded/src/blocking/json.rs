@@ -4,41 +4,13 @@ use ferrokit_engine::block_on;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Ferrokit, OptimisticTransaction, blocking};
+use super::{blocking, handles};
 use crate::Result;
-use crate::json::{self, Arithmetic, Condition, Kind, Number, Outcomes, Value};
+use crate::json::{Arithmetic, Condition, Kind, Number, Outcomes, Value};
 
-/// [`json::Document`], blocking.
-#[derive(Debug, Clone)]
-pub struct Document<'a>(json::Document<'a>);
+handles!(json: Document);
 
-impl Ferrokit {
-    /// A handle of the JSON document under a key.
-    pub fn json(&self, key: impl AsRef<[u8]>) -> Document<'static> {
-        self.as_async().json(key).blocking()
-    }
-}
-
-impl OptimisticTransaction {
-    /// A handle of the JSON document under a key, inside this transaction.
-    pub fn json(&self, key: impl AsRef<[u8]>) -> Document<'static> {
-        self.as_async().json(key).blocking()
-    }
-}
-
-impl<'a> json::Document<'a> {
-    /// The handle without futures, in the same store or transaction.
-    pub fn blocking(self) -> Document<'a> {
-        Document(self)
-    }
-}
-
-impl<'a> Document<'a> {
-    /// The handle with futures.
-    pub fn as_async(&self) -> &json::Document<'a> {
-        &self.0
-    }
-
+impl Document<'_> {
     blocking! { crate::json::Document:
         get(path: &str) -> Option<Value>;
         select(path: &str) -> Vec<Value>;

@@ -99,6 +99,32 @@ macro_rules! blocking {
 }
 use blocking;
 
+/// Defines blocking handles around the async ones of the same name.
+macro_rules! handles {
+    ($module:ident: $($handle:ident),*) => {$(
+        #[doc = concat!(
+            "[`crate::", stringify!($module), "::", stringify!($handle), "`], blocking."
+        )]
+        #[derive(Debug, Clone)]
+        pub struct $handle<'a>(crate::$module::$handle<'a>);
+
+        impl<'a> $handle<'a> {
+            /// The handle with futures.
+            pub fn as_async(&self) -> &crate::$module::$handle<'a> {
+                &self.0
+            }
+        }
+
+        impl<'a> crate::$module::$handle<'a> {
+            /// The handle without futures, in the same store or transaction.
+            pub fn blocking(self) -> $handle<'a> {
+                $handle(self)
+            }
+        }
+    )*};
+}
+use handles;
+
 impl Ferrokit {
     /// The handle with futures.
     pub fn as_async(&self) -> &crate::Ferrokit {

@@ -2,57 +2,14 @@
 
 use ferrokit_engine::block_on;
 
-use super::{Ferrokit, OptimisticTransaction, blocking};
+use super::{blocking, handles};
 use crate::Result;
 use crate::probabilistic::{
-    self, Added, BloomInfo, BloomOptions, Chunk, CountMinInfo, CuckooInfo, CuckooOptions,
-    Dimensions, Distribution, MergeOptions, TDigestInfo, TopKEntry, TopKOptions,
+    Added, BloomInfo, BloomOptions, Chunk, CountMinInfo, CuckooInfo, CuckooOptions, Dimensions,
+    Distribution, MergeOptions, TDigestInfo, TopKEntry, TopKOptions,
 };
 
-/// Defines each handle, and the methods that return it.
-macro_rules! handles {
-    ($($handle:ident = $method:ident, $what:literal;)+) => {$(
-        #[doc = concat!("[`probabilistic::", stringify!($handle), "`], blocking.")]
-        #[derive(Debug, Clone)]
-        pub struct $handle<'a>(probabilistic::$handle<'a>);
-
-        impl Ferrokit {
-            #[doc = concat!("A handle of the ", $what, " under a key.")]
-            pub fn $method(&self, key: impl AsRef<[u8]>) -> $handle<'static> {
-                self.as_async().$method(key).blocking()
-            }
-        }
-
-        impl OptimisticTransaction {
-            #[doc = concat!("A handle of the ", $what, " under a key, inside this transaction.")]
-            pub fn $method(&self, key: impl AsRef<[u8]>) -> $handle<'static> {
-                self.as_async().$method(key).blocking()
-            }
-        }
-
-        impl<'a> probabilistic::$handle<'a> {
-            /// The handle without futures, in the same store or transaction.
-            pub fn blocking(self) -> $handle<'a> {
-                $handle(self)
-            }
-        }
-
-        impl<'a> $handle<'a> {
-            /// The handle with futures.
-            pub fn as_async(&self) -> &probabilistic::$handle<'a> {
-                &self.0
-            }
-        }
-    )+};
-}
-
-handles! {
-    BloomFilter = bloom_filter, "Bloom filter";
-    CuckooFilter = cuckoo_filter, "cuckoo filter";
-    CountMinSketch = count_min_sketch, "count-min sketch";
-    TopK = top_k, "top-k sketch";
-    TDigest = t_digest, "t-digest";
-}
+handles!(probabilistic: BloomFilter, CuckooFilter, CountMinSketch, TopK, TDigest);
 
 impl BloomFilter<'_> {
     blocking! { crate::probabilistic::BloomFilter:

@@ -2,47 +2,21 @@
 
 use ferrokit_engine::block_on;
 
-use super::{Ferrokit, OptimisticTransaction, blocking};
+use super::{Ferrokit, blocking, handles};
 use crate::Result;
 use crate::timeseries::{
-    self, Aggregator, Buckets, Change, Filter, Info, Match, Options, Query, Rows, Sample,
+    Aggregator, Buckets, Change, Filter, Info, Match, Options, Query, Rows, Sample,
 };
 
-/// [`timeseries::TimeSeries`], blocking.
-#[derive(Debug, Clone)]
-pub struct TimeSeries<'a>(timeseries::TimeSeries<'a>);
+handles!(timeseries: TimeSeries);
 
 impl Ferrokit {
-    /// A handle of the time series under a key.
-    pub fn time_series(&self, key: impl AsRef<[u8]>) -> TimeSeries<'static> {
-        self.as_async().time_series(key).blocking()
-    }
-
     blocking! { crate::Ferrokit:
         find_time_series(filter: &Filter) -> Vec<Match>;
     }
 }
 
-impl OptimisticTransaction {
-    /// A handle of the time series under a key, inside this transaction.
-    pub fn time_series(&self, key: impl AsRef<[u8]>) -> TimeSeries<'static> {
-        self.as_async().time_series(key).blocking()
-    }
-}
-
-impl<'a> timeseries::TimeSeries<'a> {
-    /// The handle without futures, in the same store or transaction.
-    pub fn blocking(self) -> TimeSeries<'a> {
-        TimeSeries(self)
-    }
-}
-
-impl<'a> TimeSeries<'a> {
-    /// The handle with futures.
-    pub fn as_async(&self) -> &timeseries::TimeSeries<'a> {
-        &self.0
-    }
-
+impl TimeSeries<'_> {
     blocking! { crate::timeseries::TimeSeries:
         create(options: &Options) -> ();
         alter(options: &Options) -> ();

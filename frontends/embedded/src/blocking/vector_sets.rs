@@ -5,41 +5,13 @@ use std::ops::Bound;
 use bytes::Bytes;
 use ferrokit_engine::block_on;
 
-use super::{Ferrokit, OptimisticTransaction, blocking};
+use super::{blocking, handles};
 use crate::Result;
-use crate::vector_sets::{self, AddOptions, Embedding, Info, Match, Probe, SearchOptions};
+use crate::vector_sets::{AddOptions, Embedding, Info, Match, Probe, SearchOptions};
 
-/// [`vector_sets::VectorSet`], blocking.
-#[derive(Debug, Clone)]
-pub struct VectorSet<'a>(vector_sets::VectorSet<'a>);
+handles!(vector_sets: VectorSet);
 
-impl Ferrokit {
-    /// A handle of the vector set under a key.
-    pub fn vector_set(&self, key: impl AsRef<[u8]>) -> VectorSet<'static> {
-        self.as_async().vector_set(key).blocking()
-    }
-}
-
-impl OptimisticTransaction {
-    /// A handle of the vector set under a key, inside this transaction.
-    pub fn vector_set(&self, key: impl AsRef<[u8]>) -> VectorSet<'static> {
-        self.as_async().vector_set(key).blocking()
-    }
-}
-
-impl<'a> vector_sets::VectorSet<'a> {
-    /// The handle without futures, in the same store or transaction.
-    pub fn blocking(self) -> VectorSet<'a> {
-        VectorSet(self)
-    }
-}
-
-impl<'a> VectorSet<'a> {
-    /// The handle with futures.
-    pub fn as_async(&self) -> &vector_sets::VectorSet<'a> {
-        &self.0
-    }
-
+impl VectorSet<'_> {
     blocking! { crate::vector_sets::VectorSet:
         len() -> usize;
         is_empty() -> bool;

@@ -29,6 +29,11 @@ impl<'a> Hash<'a> {
         on!(self.0, |db, key| db.hash_len(key))
     }
 
+    /// Whether the hash is empty or absent.
+    pub async fn is_empty(&self) -> Result<bool> {
+        Ok(self.len().await? == 0)
+    }
+
     /// The value of a field.
     pub async fn get(&self, field: impl AsRef<[u8]> + Send) -> Result<Option<Bytes>> {
         Ok(self.get_many([field]).await?.pop().flatten())

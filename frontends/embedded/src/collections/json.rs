@@ -30,40 +30,17 @@ pub use ferrokit_json::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::handles;
 use super::target::{Target, on};
-use crate::{Error, ErrorKind, Ferrokit, OptimisticTransaction, Result, Transaction};
+use crate::{Error, ErrorKind, Result};
 
 /// A JSON document. The [module](self) has an example, and describes errors.
 #[derive(Debug, Clone)]
 pub struct Document<'a>(Target<'a>);
 
-impl Ferrokit {
-    /// A handle of the JSON document under a key.
-    pub fn json(&self, key: impl AsRef<[u8]>) -> Document<'static> {
-        Document(Target::new(self, key.as_ref()))
-    }
-}
-
-impl Transaction<'_> {
-    /// A handle of the JSON document under a key of this transaction.
-    pub fn json(&mut self, key: impl AsRef<[u8]>) -> Document<'_> {
-        Document(Target::inside(self, key.as_ref()))
-    }
-}
-
-impl OptimisticTransaction {
-    /// A handle of the JSON document under a key, inside this transaction.
-    pub fn json(&self, key: impl AsRef<[u8]>) -> Document<'static> {
-        Document(Target::optimistic(self, key.as_ref()))
-    }
-}
+handles! { json -> Document, "JSON document"; }
 
 impl Document<'_> {
-    /// The key.
-    pub fn key(&self) -> &bytes::Bytes {
-        &self.0.key
-    }
-
     /// The first value that a path selects.
     pub async fn get(&self, path: &str) -> Result<Option<Value>> {
         Ok(self.select(path).await?.into_iter().next())

@@ -26,6 +26,11 @@ impl<'a> List<'a> {
         on!(self.0, |db, key| db.list_len(key))
     }
 
+    /// Whether the list is empty or absent.
+    pub async fn is_empty(&self) -> Result<bool> {
+        Ok(self.len().await? == 0)
+    }
+
     /// Adds a first element, and returns the new length.
     pub async fn push_front(&self, element: impl AsRef<[u8]> + Send) -> Result<usize> {
         on!(self.0, |db, key| db.list_push(key, End::Front, &[element.as_ref()], false))

@@ -110,42 +110,43 @@ pub use self::set::Set;
 pub use self::sorted_set::SortedSet;
 pub use self::stream::{Stream, StreamEntry};
 pub(crate) use self::target::{Boxed, Target, boxed};
-use crate::{Ferrokit, OptimisticTransaction, Transaction, blocking};
+#[cfg(doc)]
+use crate::{Ferrokit, OptimisticTransaction, Transaction};
 
 /// Defines the methods that make handles, and those that all handles have.
 macro_rules! handles {
     ($($method:ident -> $handle:ident, $noun:literal;)*) => {$(
-        impl Ferrokit {
+        impl $crate::Ferrokit {
             #[doc = concat!("A handle of the ", $noun, " under a key.")]
             pub fn $method(&self, key: impl AsRef<[u8]>) -> $handle<'static> {
-                $handle(Target::new(self, key.as_ref()))
+                $handle($crate::collections::Target::new(self, key.as_ref()))
             }
         }
 
-        impl Transaction<'_> {
+        impl $crate::Transaction<'_> {
             #[doc = concat!("A handle of the ", $noun, " under a key of this transaction.")]
             pub fn $method(&mut self, key: impl AsRef<[u8]>) -> $handle<'_> {
-                $handle(Target::inside(self, key.as_ref()))
+                $handle($crate::collections::Target::inside(self, key.as_ref()))
             }
         }
 
-        impl OptimisticTransaction {
+        impl $crate::OptimisticTransaction {
             #[doc = concat!("A handle of the ", $noun, " under a key, inside this transaction.")]
             pub fn $method(&self, key: impl AsRef<[u8]>) -> $handle<'static> {
-                $handle(Target::optimistic(self, key.as_ref()))
+                $handle($crate::collections::Target::optimistic(self, key.as_ref()))
             }
         }
 
-        impl blocking::OptimisticTransaction {
+        impl $crate::blocking::OptimisticTransaction {
             #[doc = concat!("A handle of the ", $noun, " under a key, inside this transaction.")]
-            pub fn $method(&self, key: impl AsRef<[u8]>) -> blocking::$handle<'static> {
+            pub fn $method(&self, key: impl AsRef<[u8]>) -> $crate::blocking::$handle<'static> {
                 self.as_async().$method(key).blocking()
             }
         }
 
-        impl blocking::Ferrokit {
+        impl $crate::blocking::Ferrokit {
             #[doc = concat!("A handle of the ", $noun, " under a key.")]
-            pub fn $method(&self, key: impl AsRef<[u8]>) -> blocking::$handle<'static> {
+            pub fn $method(&self, key: impl AsRef<[u8]>) -> $crate::blocking::$handle<'static> {
                 self.as_async().$method(key).blocking()
             }
         }
@@ -155,14 +156,10 @@ macro_rules! handles {
             pub fn key(&self) -> &bytes::Bytes {
                 &self.0.key
             }
-
-            #[doc = concat!("Whether the ", $noun, " is empty or absent.")]
-            pub async fn is_empty(&self) -> crate::Result<bool> {
-                Ok(self.len().await? == 0)
-            }
         }
     )*};
 }
+use handles;
 
 handles! {
     list -> List, "list";

@@ -23,6 +23,11 @@ impl<'a> Set<'a> {
         on!(self.0, |db, key| db.set_len(key))
     }
 
+    /// Whether the set is empty or absent.
+    pub async fn is_empty(&self) -> Result<bool> {
+        Ok(self.len().await? == 0)
+    }
+
     /// Adds a member, and returns whether it is new.
     pub async fn add(&self, member: impl AsRef<[u8]> + Send) -> Result<bool> {
         Ok(on!(self.0, |db, key| db.set_add(key, &[member.as_ref()]))? > 0)

@@ -23,6 +23,11 @@ impl SortedSet<'_> {
         on!(self.0, |db, key| db.sorted_set_len(key))
     }
 
+    /// Whether the sorted set is empty or absent.
+    pub async fn is_empty(&self) -> Result<bool> {
+        Ok(self.len().await? == 0)
+    }
+
     /// Sets the score of a member, and returns whether the member is new.
     pub async fn add(&self, member: impl AsRef<[u8]> + Send, score: f64) -> Result<bool> {
         Ok(self.add_many([(member, score)]).await? > 0)

@@ -33,6 +33,11 @@ impl<'a> Stream<'a> {
         on!(self.0, |db, key| db.stream_len(key))
     }
 
+    /// Whether the stream is empty or absent.
+    pub async fn is_empty(&self) -> Result<bool> {
+        Ok(self.len().await? == 0)
+    }
+
     /// Appends an entry, and returns its id. An entry without fields is `Refused`.
     pub async fn add(
         &self,

@@ -25,7 +25,7 @@
 //! with the [reason](crate::Error::reason) `NoSuchSeries`.
 //!
 //! A sample that closes a bucket of a [rule](TimeSeries::create_rule) also writes the rule's
-//! destination. A [`Transaction`] must have locked that key too.
+//! destination. A [`Transaction`](crate::Transaction) must have locked that key too.
 
 use std::sync::OnceLock;
 
@@ -37,19 +37,17 @@ pub use ferrokit_timeseries::{
     VALUES_MAX,
 };
 
+use super::handles;
 use super::target::{Target, boxed, on};
-use crate::{Ferrokit, OptimisticTransaction, Result, Transaction};
+use crate::{Ferrokit, Result};
 
 /// Values by their time. The [collections](super) describe errors.
 #[derive(Debug, Clone)]
 pub struct TimeSeries<'a>(Target<'a>);
 
-impl Ferrokit {
-    /// A handle of the time series under a key.
-    pub fn time_series(&self, key: impl AsRef<[u8]>) -> TimeSeries<'static> {
-        TimeSeries(Target::new(self, key.as_ref()))
-    }
+handles! { time_series -> TimeSeries, "time series"; }
 
+impl Ferrokit {
     /// The time series whose labels pass a filter, in the order of their keys. The first call reads
     /// all keys, and makes an index in memory.
     ///
@@ -61,26 +59,7 @@ impl Ferrokit {
     }
 }
 
-impl Transaction<'_> {
-    /// A handle of the time series under a key of this transaction.
-    pub fn time_series(&mut self, key: impl AsRef<[u8]>) -> TimeSeries<'_> {
-        TimeSeries(Target::inside(self, key.as_ref()))
-    }
-}
-
-impl OptimisticTransaction {
-    /// A handle of the time series under a key, inside this transaction.
-    pub fn time_series(&self, key: impl AsRef<[u8]>) -> TimeSeries<'static> {
-        TimeSeries(Target::optimistic(self, key.as_ref()))
-    }
-}
-
 impl TimeSeries<'_> {
-    /// The key.
-    pub fn key(&self) -> &bytes::Bytes {
-        &self.0.key
-    }
-
     /// Makes the series. Fails if the key exists.
     pub async fn create(&self, options: &Options) -> Result<()> {
         on!(self.0, |db, key| series::create(&mut db, key, options))

@@ -29,43 +29,19 @@ pub use ferrokit_vector_sets::{
     AddOptions, Embedding, Filter, Info, Match, Probe, Quantization, SearchOptions,
 };
 
-use super::signed;
 use super::target::{Target, on};
+use super::{handles, signed};
+use crate::Result;
 use crate::operations::owned;
-use crate::{Ferrokit, OptimisticTransaction, Result, Transaction};
 
 /// Named vectors with attributes, found by the cosine of their angle. The [module](self) has an
 /// example, and describes errors.
 #[derive(Debug, Clone)]
 pub struct VectorSet<'a>(Target<'a>);
 
-impl Ferrokit {
-    /// A handle of the vector set under a key.
-    pub fn vector_set(&self, key: impl AsRef<[u8]>) -> VectorSet<'static> {
-        VectorSet(Target::new(self, key.as_ref()))
-    }
-}
-
-impl Transaction<'_> {
-    /// A handle of the vector set under a key of this transaction.
-    pub fn vector_set(&mut self, key: impl AsRef<[u8]>) -> VectorSet<'_> {
-        VectorSet(Target::inside(self, key.as_ref()))
-    }
-}
-
-impl OptimisticTransaction {
-    /// A handle of the vector set under a key, inside this transaction.
-    pub fn vector_set(&self, key: impl AsRef<[u8]>) -> VectorSet<'static> {
-        VectorSet(Target::optimistic(self, key.as_ref()))
-    }
-}
+handles! { vector_set -> VectorSet, "vector set"; }
 
 impl VectorSet<'_> {
-    /// The key.
-    pub fn key(&self) -> &Bytes {
-        &self.0.key
-    }
-
     /// The number of elements.
     pub async fn len(&self) -> Result<usize> {
         on!(self.0, |db, key| sets::len(&mut db, key))

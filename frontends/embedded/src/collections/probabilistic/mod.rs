@@ -35,55 +35,33 @@ pub use ferrokit_probabilistic::t_digest::{Distribution, Info as TDigestInfo, Me
 pub use ferrokit_probabilistic::top_k::{Entry as TopKEntry, Options as TopKOptions};
 pub use ferrokit_probabilistic::{Added, Chunk};
 
+use super::handles;
 use super::target::Target;
-use crate::{Ferrokit, OptimisticTransaction, Transaction};
 
-/// Defines each handle, and the methods that return it.
-macro_rules! handles {
-    ($($(#[$doc:meta])* $handle:ident = $method:ident, $what:literal;)+) => {$(
-        $(#[$doc])*
-        #[derive(Debug, Clone)]
-        pub struct $handle<'a>(Target<'a>);
+/// A set that never forgets an item, and claims a few that it was not given.
+#[derive(Debug, Clone)]
+pub struct BloomFilter<'a>(Target<'a>);
 
-        impl $handle<'_> {
-            /// The key.
-            pub fn key(&self) -> &bytes::Bytes {
-                &self.0.key
-            }
-        }
+/// Like a [`BloomFilter`], but items can be removed.
+#[derive(Debug, Clone)]
+pub struct CuckooFilter<'a>(Target<'a>);
 
-        impl Ferrokit {
-            #[doc = concat!("A handle of the ", $what, " under a key.")]
-            pub fn $method(&self, key: impl AsRef<[u8]>) -> $handle<'static> {
-                $handle(Target::new(self, key.as_ref()))
-            }
-        }
+/// How often each item was added, or a bit more.
+#[derive(Debug, Clone)]
+pub struct CountMinSketch<'a>(Target<'a>);
 
-        impl Transaction<'_> {
-            #[doc = concat!("A handle of the ", $what, " under a key of this transaction.")]
-            pub fn $method(&mut self, key: impl AsRef<[u8]>) -> $handle<'_> {
-                $handle(Target::inside(self, key.as_ref()))
-            }
-        }
+/// The items that were added most often.
+#[derive(Debug, Clone)]
+pub struct TopK<'a>(Target<'a>);
 
-        impl OptimisticTransaction {
-            #[doc = concat!("A handle of the ", $what, " under a key, inside this transaction.")]
-            pub fn $method(&self, key: impl AsRef<[u8]>) -> $handle<'static> {
-                $handle(Target::optimistic(self, key.as_ref()))
-            }
-        }
-    )+};
-}
+/// The quantiles and ranks of many numbers.
+#[derive(Debug, Clone)]
+pub struct TDigest<'a>(Target<'a>);
 
 handles! {
-    /// A set that never forgets an item, and claims a few that it was not given.
-    BloomFilter = bloom_filter, "Bloom filter";
-    /// Like a [`BloomFilter`], but items can be removed.
-    CuckooFilter = cuckoo_filter, "cuckoo filter";
-    /// How often each item was added, or a bit more.
-    CountMinSketch = count_min_sketch, "count-min sketch";
-    /// The items that were added most often.
-    TopK = top_k, "top-k sketch";
-    /// The quantiles and ranks of many numbers.
-    TDigest = t_digest, "t-digest";
+    bloom_filter -> BloomFilter, "Bloom filter";
+    cuckoo_filter -> CuckooFilter, "cuckoo filter";
+    count_min_sketch -> CountMinSketch, "count-min sketch";
+    top_k -> TopK, "top-k sketch";
+    t_digest -> TDigest, "t-digest";
 }
