@@ -45,7 +45,7 @@ use ferrokit_storage::{Host, IoBackend};
 
 use crate::error::Result;
 use crate::handle::Ferrokit;
-use crate::oneshot::oneshot;
+use crate::oneshot::on_thread;
 
 /// How long closing waits for the last upload.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(30);
@@ -113,11 +113,8 @@ impl Archiving {
             return Ok(call(&self.archiver)?);
         }
         let archiver = Arc::clone(&self.archiver);
-        let (sender, receiver) = oneshot();
-        let body = Box::new(move || sender.send(call(&archiver)));
-        let failed = |error| EngineError::io("archive", error);
-        self.host.env.spawner.spawn("ferrokit-archive", body).map_err(failed)?;
-        Ok(receiver.await.ok_or_else(|| failed(std::io::Error::other("the thread panicked")))??)
+        let outcome = on_thread(&self.host.env, "ferrokit-archive", move || call(&archiver)).await;
+        Ok(outcome.map_err(|error| EngineError::io("archive", error))??)
     }
 }
 

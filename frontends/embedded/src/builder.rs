@@ -18,7 +18,7 @@ use ferrokit_transact::RetryPolicy;
 use crate::archive::{Archive, ArchiveOptions, ArchiveSettings, Archiving, Target};
 use crate::error::Result;
 use crate::handle::Ferrokit;
-use crate::oneshot::oneshot;
+use crate::oneshot::on_thread;
 use crate::rows::stored::TableType;
 use crate::{backup, pages};
 
@@ -284,13 +284,8 @@ impl Builder {
         }
         let given = self.env.as_ref().or(self.host.as_ref().map(|host| &host.env));
         let env = given.map_or_else(Env::system, Env::clone);
-        let (sender, receiver) = oneshot();
-        let open = move || sender.send(self.open_blocking());
-        env.spawner
-            .spawn("ferrokit-open", Box::new(open))
-            .map_err(|error| EngineError::io("open", error))?;
-        let failed = || EngineError::io("open", std::io::Error::other("the thread panicked"));
-        receiver.await.ok_or_else(failed)?
+        let opened = on_thread(&env, "ferrokit-open", move || self.open_blocking()).await;
+        opened.map_err(|error| EngineError::io("open", error))?
     }
 
     /// Like [`open`](Self::open), but blocks this thread.
@@ -391,11 +386,10 @@ impl Builder {
         if let Some(bytes) = self.string_bytes_max {
             store.set_string_bytes_max(bytes);
         }
-        let retry_policy = self.retry_policy;
         Ok(Unchecked {
             store,
             mvcc,
-            retry_policy,
+            retry_policy: self.retry_policy,
             age_max,
             host,
             may_evict,

@@ -128,6 +128,10 @@ impl Error {
     }
 }
 
+pub(crate) fn unfinished() -> Error {
+    Error::refused(Reason::OperationUnfinished, "an operation of the transaction did not finish")
+}
+
 /// The end of an error's text.
 fn gave_up(attempts: Option<u32>) -> String {
     match attempts {

@@ -1,13 +1,15 @@
 //! Prepares a store for the modules that cargo features have chosen, and runs their jobs.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{EngineUrl, ErrorKind, KvEngine};
 use ferrokit_module::{JobBody, Jobs, Module, Site};
+use ferrokit_primitives::lock;
 use ferrokit_redis::Store;
 use ferrokit_storage::{HeldLogs, Host, holding_logs};
 
 use crate::Result;
+use crate::oneshot::on_thread;
 
 const CHOSEN: &[fn() -> Module] = &[
     #[cfg(feature = "graph")]
@@ -82,20 +84,14 @@ impl ModuleJobs {
         bodies: Vec<(&'static str, JobBody)>,
     ) -> Result<()> {
         let jobs = Jobs::start(Arc::clone(store) as _, bodies)?;
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(jobs);
+        *lock(&self.0) = Some(jobs);
         Ok(())
     }
 
     /// Waits until the jobs have saved their state, without blocking this thread.
     pub(crate) async fn stop(&self, store: &Store) {
-        let jobs = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let (sender, stopped) = crate::oneshot::oneshot();
-        let stop = move || {
-            drop(jobs);
-            sender.send(());
-        };
+        let jobs = lock(&self.0).take();
         // If no thread can be started, dropping the closure stops them here.
-        _ = store.env().spawner.spawn("ferrokit-close", Box::new(stop));
-        stopped.await;
+        _ = on_thread(store.env(), "ferrokit-close", move || drop(jobs)).await;
     }
 }

@@ -1,70 +1,68 @@
 //! [`oneshot`]: a channel that sends one value from a thread to a future.
 
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::io;
+use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
-enum State<T> {
-    Waiting(Option<Waker>),
-    Sent(T),
-    /// The sender was dropped, or the value was received.
-    Over,
-}
+use ferrokit_engine::Env;
+use ferrokit_primitives::lock;
 
-struct Slot<T>(Mutex<State<T>>);
-
-impl<T> Slot<T> {
-    fn lock(&self) -> MutexGuard<'_, State<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn set(&self, state: State<T>) {
-        let before = std::mem::replace(&mut *self.lock(), state);
-        if let State::Waiting(Some(waker)) = before {
-            waker.wake();
-        }
-    }
+struct Slot<T> {
+    value: Option<T>,
+    is_sender_gone: bool,
+    receiver: Option<Waker>,
 }
 
 /// Sends the value. If it is dropped before, the receiver gets `None`.
-pub(crate) struct Sender<T>(Arc<Slot<T>>);
+pub(crate) struct Sender<T>(Arc<Mutex<Slot<T>>>);
 
 impl<T> Sender<T> {
     pub(crate) fn send(self, value: T) {
-        self.0.set(State::Sent(value));
+        lock(&self.0).value = Some(value);
     }
 }
 
 impl<T> Drop for Sender<T> {
     fn drop(&mut self) {
-        if matches!(*self.0.lock(), State::Waiting(_)) {
-            self.0.set(State::Over);
-        }
+        let mut slot = lock(&self.0);
+        slot.is_sender_gone = true;
+        let receiver = slot.receiver.take();
+        drop(slot);
+        receiver.into_iter().for_each(Waker::wake);
     }
 }
 
 /// A sender, and the future that receives its value.
 pub(crate) fn oneshot<T: Send>() -> (Sender<T>, impl Future<Output = Option<T>> + Send) {
-    let slot = Arc::new(Slot(Mutex::new(State::Waiting(None))));
+    let slot = Arc::new(Mutex::new(Slot { value: None, is_sender_gone: false, receiver: None }));
     let sender = Sender(Arc::clone(&slot));
     let receiver = poll_fn(move |cx| {
-        let mut state = slot.lock();
-        if let State::Waiting(waker) = &mut *state {
-            *waker = Some(cx.waker().clone());
-            return Poll::Pending;
+        let mut slot = lock(&slot);
+        if slot.is_sender_gone {
+            return Poll::Ready(slot.value.take());
         }
-        match std::mem::replace(&mut *state, State::Over) {
-            State::Sent(value) => Poll::Ready(Some(value)),
-            _ => Poll::Ready(None),
-        }
+        slot.receiver = Some(cx.waker().clone());
+        Poll::Pending
     });
     (sender, receiver)
+}
+
+/// Runs blocking work on a new thread.
+pub(crate) async fn on_thread<T: Send + 'static>(
+    env: &Env,
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
+    let (sender, receiver) = oneshot();
+    env.spawner.spawn(name, Box::new(move || sender.send(work())))?;
+    receiver.await.ok_or_else(|| io::Error::other("the thread panicked"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ferrokit_engine::{Env, block_on};
+    use ferrokit_engine::block_on;
 
     #[test]
     fn a_value_comes_from_another_thread_or_never() {

@@ -7,9 +7,8 @@ use ferrokit_redis::{ClientId, Db, KeySet, Tally};
 use smallvec::SmallVec;
 
 use crate::call::Call;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result, unfinished};
 use crate::handle::Ferrokit;
-use crate::reason::Reason;
 use crate::take::OpenLock;
 
 /// Several locked keys. No other writer changes them until the transaction commits or is dropped.
@@ -103,10 +102,7 @@ impl<'a> Transaction<'a> {
     /// was dropped or failed in the engine.
     pub async fn commit(self) -> Result<()> {
         if self.unfinished.into_inner() > 0 {
-            return Err(Error::refused(
-                Reason::OperationUnfinished,
-                "an operation of the transaction did not finish",
-            ));
+            return Err(unfinished());
         }
         let mut tally = Tally::default();
         let outcome = self.inner.commit(ClientId::default(), &mut tally).await;

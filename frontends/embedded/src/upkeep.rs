@@ -11,9 +11,10 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, Waker};
 
+use ferrokit_primitives::lock;
 use ferrokit_redis::Store;
 use ferrokit_storage::{Background, JobHandle, Progress};
 
@@ -79,7 +80,7 @@ impl Upkeep {
         let task = Arc::clone(&self.task);
         let errands = Arc::clone(&self.errands);
         let step = move || {
-            let mut task = task.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut task = lock(&task);
             let Some((future, waker)) = &mut *task else { return Progress::Idle };
             _ = future.as_mut().poll(&mut Context::from_waker(waker));
             let waker = waker.clone();
@@ -92,7 +93,7 @@ impl Upkeep {
         self.job.get_or_init(|| {
             let job = Arc::new(job);
             let task: Task = (Box::pin(Arc::clone(&self.cycles).repeat()), job.waker());
-            *self.task.lock().unwrap_or_else(PoisonError::into_inner) = Some(task);
+            *lock(&self.task) = Some(task);
             job.wake();
             Some(job)
         });
@@ -138,7 +139,7 @@ impl Upkeep {
 
     /// Ends the job, so that it no longer keeps the engine and its directory open.
     pub(crate) fn stop(&self) {
-        let errands = self.errands.lock().take();
+        let errands = lock(&self.errands.0).take();
         drop(errands);
         let Some(job) = self.job.get_or_init(|| None) else { return };
         job.stop();
@@ -157,19 +158,15 @@ impl Drop for Upkeep {
 }
 
 impl Errands {
-    fn lock(&self) -> MutexGuard<'_, Option<Vec<Boxed<'static, ()>>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn add(&self, mut errands: Vec<Boxed<'static, ()>>) {
-        if let Some(unfinished) = &mut *self.lock() {
+        if let Some(unfinished) = &mut *lock(&self.0) {
             unfinished.append(&mut errands);
         }
     }
 
     /// Polls without the lock, because an errand may cause another.
     fn poll(&self, waker: &Waker) {
-        let mut errands = self.lock().as_mut().map(std::mem::take).unwrap_or_default();
+        let mut errands = lock(&self.0).as_mut().map(std::mem::take).unwrap_or_default();
         let mut cx = Context::from_waker(waker);
         errands.retain_mut(|errand| errand.as_mut().poll(&mut cx).is_pending());
         self.add(errands);

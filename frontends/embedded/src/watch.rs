@@ -10,12 +10,13 @@
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_engine::{Entry, KeyspaceId, UnixMillis};
+use ferrokit_primitives::lock;
 use ferrokit_redis::{
     ClientId, Event, Interest, KeySet, Observer, Refusal, Store, Transaction, Type, Value,
 };
@@ -49,12 +50,8 @@ enum Told {
 }
 
 impl Flag {
-    fn lock(&self) -> MutexGuard<'_, FlagState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn tell(&self, told: Told) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         match told {
             Told::Changed => state.is_changed = true,
             Told::Closed => state.is_closed = true,
@@ -68,7 +65,7 @@ impl Flag {
 
     /// Ready when the key has changed since the last call, or the store is closed.
     fn poll(&self, cx: &Context<'_>) -> Poll<Told> {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         if state.is_closed {
             return Poll::Ready(Told::Closed);
         }
@@ -95,10 +92,6 @@ impl Watches {
         Self { databases, count: Mutex::default() }
     }
 
-    fn count(&self) -> MutexGuard<'_, usize> {
-        self.count.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn read(&self, keyspace: KeyspaceId) -> Option<RwLockReadGuard<'_, OfDatabase>> {
         let database = self.databases.get(keyspace.0 as usize)?;
         Some(database.read().unwrap_or_else(PoisonError::into_inner))
@@ -113,7 +106,7 @@ impl Watches {
         let Some(mut database) = self.change(keyspace) else {
             return Err(Refusal::NO_SUCH_DATABASE.into());
         };
-        let mut count = self.count();
+        let mut count = lock(&self.count);
         if *count >= WATCHES_MAX {
             let message = format!("{WATCHES_MAX} keys are watched; end other watches first");
             return Err(Error::new(ErrorKind::TooManyWatches, message));
@@ -129,7 +122,7 @@ impl Watches {
         if let Some(flags) = database.get_mut(key) {
             let before = flags.len();
             flags.retain(|it| !Arc::ptr_eq(it, flag));
-            let mut count = self.count();
+            let mut count = lock(&self.count);
             *count -= before - flags.len();
             if *count == 0 {
                 store.set_interest(Interest::NONE);

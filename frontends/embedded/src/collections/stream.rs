@@ -8,8 +8,8 @@ use ferrokit_redis::streams::{AddOptions, EntryRef, NewId, ReadItem, Threshold, 
 use ferrokit_redis::{Awaited, End, Refusal, Type};
 
 use super::elements::{Cursor, Elements};
-use super::target::{Target, on};
-use super::wait::{AT_ONCE, Wait, until_some};
+use super::target::{Target, boxed, on};
+use super::wait::{AT_ONCE, Wait};
 use super::{Group, GroupInfo, StreamId, pairs};
 use crate::Result;
 use crate::operations::owned;
@@ -154,11 +154,16 @@ impl<'a> Stream<'a> {
         let keys = [&self.key()[..]];
         let mut entries = Vec::new();
         let mut keep = |item: ReadItem<'_>| entries.extend(StreamEntry::of_item(item));
-        let wait = Wait::new(&keys, Awaited::Type(Type::Stream), timeout);
-        until_some!(self.0, wait, |db, _| async {
-            let streams = db.stream_read(&keys, &mut [Some(after)], count, &mut keep).await?;
-            Ok((streams > 0).then_some(()))
-        })?;
+        let mut call = self.0.call().await?;
+        let mut wait = Wait::new(&keys, Awaited::Type(Type::Stream), timeout);
+        let mut streams = Ok(0);
+        while matches!(streams, Ok(0)) && wait.turn(&mut call).await? {
+            let (mut db, _) = call.view();
+            streams = boxed(db.stream_read(&keys, &mut [Some(after)], count, &mut keep)).await;
+        }
+        // The next waiter need not wait until these entries are durable.
+        drop(wait);
+        call.settle(streams).await?;
         Ok(entries)
     }
 }

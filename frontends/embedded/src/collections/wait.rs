@@ -13,23 +13,6 @@ use super::target::{Boxed, Call};
 /// The timeout of an operation that tries once.
 pub(super) const AT_ONCE: Option<Duration> = Some(Duration::ZERO);
 
-/// Like `on!`, but repeats the operation in each turn of `$wait` until it returns `Some`.
-macro_rules! until_some {
-    ($target:expr, $wait:expr, |$db:ident, $key:pat_param| $operation:expr) => {{
-        let mut call = $target.call().await?;
-        let mut wait = $wait;
-        let mut outcome = Ok(None);
-        while matches!(outcome, Ok(None)) && wait.turn(&mut call).await? {
-            let (mut $db, $key) = call.view();
-            outcome = $crate::collections::target::boxed($operation).await;
-        }
-        // The next waiter need not wait until this write is durable.
-        drop(wait);
-        call.settle(outcome).await
-    }};
-}
-pub(super) use until_some;
-
 pub(super) struct Wait<'k> {
     keys: &'k [&'k [u8]],
     awaited: Awaited,

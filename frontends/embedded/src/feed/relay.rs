@@ -2,12 +2,13 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::thread::JoinHandle;
 
 use async_lock::OnceCell;
 use ferrokit_engine::block_on;
+use ferrokit_primitives::lock;
 use ferrokit_redis::Store;
 
 use crate::{EngineError, Result};
@@ -30,12 +31,8 @@ pub(crate) struct Relay {
 }
 
 impl Relay {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn start(&self, store: &Arc<Store>) -> Result<()> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if !matches!(*state, State::Unneeded) {
             return Ok(());
         }
@@ -52,12 +49,12 @@ impl Relay {
 
     /// Whether the readers have to do the thread's work.
     pub(crate) fn is_missing(&self) -> bool {
-        matches!(*self.state(), State::Missing)
+        matches!(*lock(&self.state), State::Missing)
     }
 
     /// The thread ends at its next pause. What it has not appended stays in the journal.
     pub(crate) fn stop(&self) {
-        let state = std::mem::replace(&mut *self.state(), State::Stopped);
+        let state = std::mem::replace(&mut *lock(&self.state), State::Stopped);
         _ = self.stop.set_blocking(());
         // A task that the thread has woken may drop the last handle.
         if let State::Running(thread) = state

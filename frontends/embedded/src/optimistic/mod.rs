@@ -107,6 +107,7 @@ pub(crate) use self::commands::Command;
 use self::priority::Reserved;
 use self::tables::{Tables, TablesMark};
 use crate::collections::boxed;
+use crate::error::unfinished;
 use crate::rows::ChangeCounts;
 use crate::{EngineError, Error, Ferrokit, Reason, Result};
 
@@ -253,10 +254,7 @@ impl OptimisticTransaction {
         };
         match &state.open {
             None => Err(ended()),
-            Some(Open { is_torn: true, .. }) => Err(Error::refused(
-                Reason::OperationUnfinished,
-                "an operation of the transaction did not finish",
-            )),
+            Some(Open { is_torn: true, .. }) => Err(unfinished()),
             Some(_) => Ok(Turn { shared, state }),
         }
     }

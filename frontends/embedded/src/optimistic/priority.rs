@@ -7,14 +7,13 @@
 //! The body may itself wait for such a writer, or be one. So a reservation is a lease: the
 //! [upkeep job](crate::upkeep) ends it when the body takes much longer than it did without one.
 
-use std::future::poll_fn;
-use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::task::Poll;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ferrokit_engine::KeyRange;
+use ferrokit_primitives::lock;
 use ferrokit_redis::optimistic::Reservation;
+use ferrokit_redis::pace::before;
 
 use super::OptimisticTransaction;
 use crate::Ferrokit;
@@ -121,14 +120,14 @@ impl Priority {
     }
 
     async fn reserve(&self, kv: &Ferrokit) -> Option<Reserved> {
-        let timeout = kv.shared.store.env().timer.sleep(WAIT_MAX);
+        let mut timeout = kv.shared.store.env().timer.sleep(WAIT_MAX);
         let reservation = async {
             match self.reserved_conflicts < CONFLICTS_FOR_ALL {
                 true => Reserved::keys(kv, self.keys.clone()).await,
                 false => Reserved::all(kv).await,
             }
         };
-        before(timeout, reservation).await
+        before(timeout.as_mut(), reservation).await
     }
 }
 
@@ -153,10 +152,10 @@ impl Lease {
     fn new(kv: &Ferrokit, reservation: Reserved, duration: Duration) -> Self {
         let reservation = SharedReservation(Arc::new(Mutex::new(Some(reservation))));
         let (running, ended) = oneshot();
-        let timeout = kv.shared.store.env().timer.sleep(duration);
+        let mut timeout = kv.shared.store.env().timer.sleep(duration);
         let watched = reservation.clone();
         kv.shared.upkeep.spawn(boxed(async move {
-            before(timeout, ended).await;
+            before(timeout.as_mut(), ended).await;
             drop(watched);
         }));
         Self { reservation, _running: running }
@@ -165,7 +164,7 @@ impl Lease {
 
 impl SharedReservation {
     fn take(&self) -> Option<Reserved> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        lock(&self.0).take()
     }
 }
 
@@ -173,18 +172,4 @@ impl Drop for SharedReservation {
     fn drop(&mut self) {
         self.take();
     }
-}
-
-/// The output of a future, unless the timeout comes first.
-async fn before<T>(
-    timeout: impl Future<Output = ()>,
-    future: impl Future<Output = T>,
-) -> Option<T> {
-    let mut timeout = pin!(timeout);
-    let mut future = pin!(future);
-    poll_fn(|cx| match future.as_mut().poll(cx) {
-        Poll::Ready(output) => Poll::Ready(Some(output)),
-        Poll::Pending => timeout.as_mut().poll(cx).map(|()| None),
-    })
-    .await
 }

@@ -13,13 +13,15 @@
 use std::collections::BTreeMap;
 use std::future::{poll_fn, ready};
 use std::pin::pin;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_engine::{Durability, Error as EngineError, KeyspaceId, shrinking};
+use ferrokit_primitives::lock;
+use ferrokit_redis::pace::before;
 use ferrokit_redis::{Refusal, Tally};
 
 use super::{Kind, Take, Taken};
@@ -114,10 +116,6 @@ impl PutBacks {
         self.open_locks.load(Ordering::Acquire) > 0
     }
 
-    fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn insert(&self, kv: &Ferrokit, take: &Take, state: State) -> RecordId {
         let record = Record {
             keyspace: kv.keyspace,
@@ -126,7 +124,7 @@ impl PutBacks {
             state,
             ahead: Vec::new(),
         };
-        let table = &mut *self.table();
+        let table = &mut *lock(&self.table);
         table.last_id += 1;
         table.records.insert(table.last_id, record);
         table.last_id
@@ -135,13 +133,14 @@ impl PutBacks {
     /// The running put-backs that meet a condition.
     fn returning(&self, condition: impl Fn(&Record) -> bool) -> Vec<RecordId> {
         let is_wanted = |record: &Record| record.is_returning() && condition(record);
-        self.table().records.iter().filter(|(_, it)| is_wanted(it)).map(|(id, _)| *id).collect()
+        let table = lock(&self.table);
+        table.records.iter().filter(|(_, it)| is_wanted(it)).map(|(id, _)| *id).collect()
     }
 
     /// Tells later takes of the same list that these elements belong before theirs. Returns what
     /// this one was told. The caller holds the key.
     fn exchange_order(&self, id: RecordId, taken: &Taken) -> Vec<Bytes> {
-        let mut table = self.table();
+        let mut table = lock(&self.table);
         let mut records = table.records.range_mut(id..).map(|(_, record)| record);
         let Some(own) = records.next().filter(|own| own.take.list_end().is_some()) else {
             return Vec::new();
@@ -229,20 +228,19 @@ impl Ferrokit {
         // The entries of a stream would only stay pending, so their readers may as well get them.
         let is_stored = |record: &Record| !matches!(record.take.kind, Kind::Entries(_));
         let stored = |(id, record): (&RecordId, &Record)| is_stored(record).then_some(*id);
-        let ids: Vec<_> = put_backs.table().records.iter().filter_map(stored).collect();
+        let ids: Vec<_> = lock(&put_backs.table).records.iter().filter_map(stored).collect();
         ids.into_iter().for_each(|id| self.put_back(id));
 
-        let mut ended = pin!(self.wait_for_records(put_backs.returning(|_| true)));
-        let timer = &self.shared.store.env().timer;
-        let mut limit = put_backs.has_open_locks().then(|| timer.sleep(CLOSING_WAIT_MAX));
-        poll_fn(|cx| match ended.as_mut().poll(cx) {
-            Poll::Pending => limit.as_mut().map_or(Poll::Pending, |it| it.as_mut().poll(cx)),
-            Poll::Ready(()) => Poll::Ready(()),
-        })
-        .await;
+        let ended = self.wait_for_records(put_backs.returning(|_| true));
+        if put_backs.has_open_locks() {
+            let mut limit = self.shared.store.env().timer.sleep(CLOSING_WAIT_MAX);
+            before(limit.as_mut(), ended).await;
+        } else {
+            ended.await;
+        }
 
         let mut outcome = Ok(());
-        put_backs.table().records.retain(|_, record| {
+        lock(&put_backs.table).records.retain(|_, record| {
             let State::Stranded(_, error) = &record.state else { return true };
             let why = "elements of a dropped pop are lost, because they could not be put back";
             let lost = EngineError::new(error.kind(), "close", why).with_source(error.clone());
@@ -277,7 +275,7 @@ impl Ferrokit {
         if put_backs.is_idle() {
             return None;
         }
-        let mut table = put_backs.table();
+        let mut table = lock(&put_backs.table);
         let adopt = |(id, record): (&RecordId, &mut Record)| {
             let (_, key_index) =
                 record.offers(self.keyspace, take).filter(|it| it.0 == adoption)?;
@@ -303,7 +301,7 @@ impl Ferrokit {
     /// Begins the put-back of a record, unless it is running or over.
     fn put_back(&self, id: RecordId) {
         let put_backs = &self.shared.put_backs;
-        let mut table = put_backs.table();
+        let mut table = lock(&put_backs.table);
         let Some(record) = table.records.get_mut(&id) else { return };
         let taken = match std::mem::replace(&mut record.state, State::Returning) {
             State::Returning => return,
@@ -322,7 +320,7 @@ impl Ferrokit {
     async fn wait_for_records(&self, ids: Vec<RecordId>) {
         poll_fn(|cx| {
             self.shared.upkeep.stand_in(cx.waker());
-            let mut table = self.shared.put_backs.table();
+            let mut table = lock(&self.shared.put_backs.table);
             if !ids.iter().any(|id| table.records.get(id).is_some_and(Record::is_returning)) {
                 return Poll::Ready(());
             }
@@ -337,7 +335,7 @@ impl Ferrokit {
 
 impl IdleTake<'_> {
     fn poll_stranded(&mut self, keyspace: KeyspaceId, take: &Take, cx: &Context<'_>) -> Poll<()> {
-        let mut table = self.put_backs.table();
+        let mut table = lock(&self.put_backs.table);
         if !self.put_backs.is_idle()
             && table.records.values().any(|record| record.offers(keyspace, take).is_some())
         {
@@ -356,7 +354,7 @@ impl IdleTake<'_> {
 
 impl Drop for IdleTake<'_> {
     fn drop(&mut self) {
-        let _waker = self.id.and_then(|id| self.put_backs.table().idle_takes.remove(&id));
+        let _waker = self.id.and_then(|id| lock(&self.put_backs.table).idle_takes.remove(&id));
     }
 }
 
@@ -370,7 +368,7 @@ impl Syncing<'_> {
     /// Ends the wait. `None` if closing the store has put the elements back.
     pub(super) fn release(mut self) -> Option<Taken> {
         let id = self.id.take()?;
-        let mut table = self.kv.shared.put_backs.table();
+        let mut table = lock(&self.kv.shared.put_backs.table);
         let record = table.records.remove(&id)?;
         match record.state {
             State::Syncing(taken) => Some(taken),
@@ -426,7 +424,7 @@ impl Returning {
 impl Drop for Returning {
     fn drop(&mut self) {
         let put_backs = &self.kv.shared.put_backs;
-        let mut table = put_backs.table();
+        let mut table = lock(&put_backs.table);
         let mut waiters = std::mem::take(&mut table.waiters);
         match (self.stranded.take(), table.records.get_mut(&self.id)) {
             (Some(stranded), Some(record)) => {

@@ -4,10 +4,11 @@
 //! them over a crash, and the consumer's next read returns them.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use bytes::Bytes;
 use ferrokit_engine::KeyspaceId;
+use ferrokit_primitives::lock;
 use ferrokit_redis::streams::{ConsumerName, EntryRef, PendingFilter};
 use ferrokit_redis::{Db, End, Result};
 
@@ -51,7 +52,7 @@ impl Unread {
     /// Keeps the entries of a dropped read for the next one.
     pub(super) fn keep(&self, keyspace: KeyspaceId, stream: &Bytes, reader: &Reader, of: &Taken) {
         let ids = of.entries.iter().map(|entry| entry.id);
-        let mut backlogs = self.backlogs();
+        let mut backlogs = lock(&self.0);
         if let Some(backlog) = backlogs.iter_mut().find(|it| it.is_of(keyspace, stream, reader)) {
             backlog.ids.extend(ids);
             backlog.ids.sort_unstable();
@@ -92,7 +93,7 @@ impl Unread {
         reader: &Reader,
         count: usize,
     ) -> Vec<StreamId> {
-        let mut backlogs = self.backlogs();
+        let mut backlogs = lock(&self.0);
         let is_own = |backlog: &Backlog| backlog.is_of(keyspace, stream, reader);
         let Some(place) = backlogs.iter().position(is_own) else { return Vec::new() };
         let ids = &mut backlogs[place].ids;
@@ -101,10 +102,6 @@ impl Unread {
             backlogs.remove(place);
         }
         first
-    }
-
-    fn backlogs(&self) -> MutexGuard<'_, VecDeque<Backlog>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
