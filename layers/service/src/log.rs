@@ -10,6 +10,7 @@ use ferrokit_engine::{Error, Result};
 pub use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::fmt::writer::EitherWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, reload};
@@ -157,32 +158,13 @@ fn append_to(path: &Path, mode: u32) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(mode).open(path)
 }
 
-/// The destination of one event.
-enum LogWriter {
-    File(Arc<File>),
-    Error(io::Stderr),
-}
-
-impl Write for LogWriter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self {
-            Self::File(file) => file.as_ref().write(bytes),
-            Self::Error(error) => error.write(bytes),
-        }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 impl<'a> MakeWriter<'a> for Output {
-    type Writer = LogWriter;
+    type Writer = EitherWriter<Arc<File>, io::Stderr>;
 
-    fn make_writer(&'a self) -> LogWriter {
+    fn make_writer(&'a self) -> Self::Writer {
         match &self.0 {
-            Some(log) => LogWriter::File(log.current()),
-            None => LogWriter::Error(io::stderr()),
+            Some(log) => EitherWriter::A(log.current()),
+            None => EitherWriter::B(io::stderr()),
         }
     }
 }
