@@ -17,9 +17,9 @@ use crate::census::CensusState;
 use crate::discovery::{Leads, introduce};
 use crate::founding::{CONTACTS_KEY, IDENTITY_KEY, join, refusal};
 use crate::gossip::Gossip;
-use crate::metadata::{Maps, Officers, UNKNOWN_REQUEST};
+use crate::metadata::{Maps, UNKNOWN_REQUEST};
 use crate::peers::{self, Dialer, ELECTION_TIME, Handler, Keyring, Peers, Service, VERSIONS};
-use crate::raft::{Admit, check_log_exists};
+use crate::raft::check_log_exists;
 use crate::retirement::check_not_removed;
 use crate::store::Store;
 use crate::wire::map_request::Request;
@@ -132,8 +132,6 @@ pub struct Cluster {
     run: u64,
 }
 
-struct ApplicationOfficers(Arc<dyn Application>);
-
 /// Breaks the circles of references when the runtime ends.
 struct Release(Arc<Cluster>);
 
@@ -229,22 +227,9 @@ impl Cluster {
         // The count alone would go back with an older copy of the store, and gossip would ignore it.
         let run = (last_run.unwrap_or_default() + 1).max(host.env.clock.now().0);
 
-        let groups = Groups::open(
-            host,
-            store.clone(),
-            Arc::clone(&peers),
-            &config.directory,
-            config.log_bytes,
-        );
-        let groups = groups.await?;
+        let groups = Groups::open(host, &config, store.clone(), Arc::clone(&peers)).await?;
         let gossip = Arc::new(Gossip::new(Arc::clone(&peers)));
-        let maps = Maps::new(
-            store.clone(),
-            Arc::clone(&peers),
-            Arc::clone(&gossip),
-            Arc::clone(&groups),
-            &config.maps,
-        );
+        let maps = Maps::new(Arc::clone(&groups), Arc::clone(&gossip), &config.maps);
         Ok(Arc::new(Self {
             store,
             peers,
@@ -276,9 +261,8 @@ impl Cluster {
     ) -> Result<()> {
         let release = Release(Arc::clone(self));
         tokio::spawn(async move { release.0.keep_records().await });
-        stored
-            .extend(self.maps.load(Arc::new(ApplicationOfficers(Arc::clone(&application)))).await?);
-        self.groups.run(stored, self.admission(&application), self.config.log_bytes).await?;
+        stored.extend(self.maps.load(Arc::clone(&application)).await?);
+        self.groups.run(stored, self.maps.admission(&application), self.config.log_bytes).await?;
 
         self.store.save(RUNS_KEY, &self.run).await?;
         Arc::clone(&self.gossip).start(self.run, self.config.failure_timeout).await?;
@@ -466,14 +450,6 @@ impl Cluster {
         lock(&self.maps.last_fetch).is_some_and(|it| it.elapsed() < time)
     }
 
-    fn admission(&self, application: &Arc<dyn Application>) -> Admit {
-        let maps = Arc::clone(&self.maps);
-        let application = Arc::clone(application);
-        Arc::new(move |group, id, outline| {
-            maps.admit(group, id).or_else(|| application.admit(group, id, outline))
-        })
-    }
-
     fn handler(self: &Arc<Self>, application: Arc<dyn Application>) -> Handler {
         let cluster = Arc::clone(self);
         Arc::new(move |from, service, body| {
@@ -559,16 +535,6 @@ impl Cluster {
         };
         let seeds = [self.config.seeds.as_slice(), &self.hints].concat();
         tokio::join!(announce, store_contacts, self.search_for_ever(&seeds));
-    }
-}
-
-impl Officers for ApplicationOfficers {
-    fn lead(&self, group: GroupId, session: Arc<MapSession>) -> Arc<dyn MapLeader> {
-        self.0.lead(group, session)
-    }
-
-    fn has_data_on(&self, catalog: &Catalog, node: NodeId) -> bool {
-        self.0.has_data_on(catalog, node)
     }
 }
 

@@ -90,7 +90,7 @@ pub async fn visit(
     time: Duration,
 ) -> Result<Bytes, CallError> {
     let dialer = config.dialer().map_err(|error| CallError::Rejected(error.to_string()))?;
-    let link = Link::open(&dialer, address.to_owned(), Hello::default(), Arc::default());
+    let link = Link::open(&dialer, address.to_owned(), Hello::default());
     let answer = link.call(Service::Visit, request, time).await;
     link.close();
     answer
@@ -152,7 +152,7 @@ pub(crate) async fn call_unnamed(
     service: Service,
     body: Bytes,
 ) -> Result<(Hello, Bytes), CallError> {
-    let link = Link::open(dialer, address.to_owned(), Hello::default(), Arc::default());
+    let link = Link::open(dialer, address.to_owned(), Hello::default());
     let answer = link.call(service, body, CALL_TIME).await;
     link.close();
     Ok((link.greeting().cloned().unwrap_or_default(), answer?))
@@ -165,7 +165,7 @@ pub(crate) async fn greet<'a>(
     hello: &Hello,
 ) -> Vec<(&'a String, Result<Hello, CallError>)> {
     let greet = |address: &'a String| async move {
-        let link = Link::open(dialer, address.clone(), hello.clone(), Arc::default());
+        let link = Link::open(dialer, address.clone(), hello.clone());
         let answer = link.call(Service::Ping, Bytes::new(), GREETING_TIME).await;
         link.close();
         (address, answer.map(|_| link.greeting().cloned().unwrap_or_default()))

@@ -169,6 +169,6 @@ impl Machine for MapMachine {
     }
 
     async fn lead(self: Arc<Self>, leadership: Leadership) {
-        MapSession::run(Arc::clone(&self.maps), self, leadership).await;
+        MapSession::run(self, leadership).await;
     }
 }

@@ -12,14 +12,15 @@ use tokio::time::{Instant, sleep, timeout};
 use super::fetch::next_state;
 use super::machine::MapMachine;
 use super::session::{FETCH_TIME, MapLeader, MapSession};
-use super::{CONTROLLER_ROLE, Catalog, METADATA};
+use super::{CONTROLLER_ROLE, Catalog, METADATA, UNKNOWN_REQUEST};
 use crate::gossip::Gossip;
 use crate::peers::{Lane, Peers, Service};
+use crate::raft::Admit;
 use crate::store::Store;
 use crate::wire::map_request::Request;
 use crate::wire::map_response::Response;
 use crate::wire::{MapRequest, MapResponse, Members, ReplicaId, decode, encode};
-use crate::{Condition, Deposed, GroupId, Groups, Machine, NodeId, lock};
+use crate::{Application, Condition, Deposed, GroupId, Groups, Machine, NodeId, lock};
 
 /// For how many election times a request looks for a leader. One attempt may take half of that.
 const ASK_ELECTIONS: u32 = 3;
@@ -41,13 +42,6 @@ pub enum MapError {
     Unavailable,
 }
 
-/// The program's part in the maps.
-pub(crate) trait Officers: Send + Sync {
-    fn lead(&self, group: GroupId, session: Arc<MapSession>) -> Arc<dyn MapLeader>;
-
-    fn has_data_on(&self, catalog: &Catalog, node: NodeId) -> bool;
-}
-
 type Office = (Arc<MapSession>, Arc<dyn MapLeader>);
 
 pub(crate) struct Maps {
@@ -62,7 +56,7 @@ pub(crate) struct Maps {
     groups: Arc<Groups>,
     /// The role of each map's nodes.
     roles: BTreeMap<GroupId, &'static str>,
-    officers: Mutex<Option<Arc<dyn Officers>>>,
+    application: Mutex<Option<Arc<dyn Application>>>,
     offices: Mutex<BTreeMap<GroupId, Office>>,
     /// The node that has last answered as each map's leader.
     leaders: Mutex<BTreeMap<GroupId, NodeId>>,
@@ -72,22 +66,20 @@ pub(crate) struct Maps {
 
 impl Maps {
     pub(crate) fn new(
-        store: Store,
-        peers: Arc<Peers>,
-        gossip: Arc<Gossip>,
         groups: Arc<Groups>,
+        gossip: Arc<Gossip>,
         further: &[(GroupId, &'static str)],
     ) -> Self {
         Self {
             catalog: watch::Sender::default(),
             is_draining: watch::Sender::new(false),
             last_fetch: Mutex::default(),
-            store,
-            peers,
+            store: groups.store.clone(),
+            peers: Arc::clone(&groups.peers),
             gossip,
             groups,
             roles: further.iter().copied().chain([(METADATA, CONTROLLER_ROLE)]).collect(),
-            officers: Mutex::default(),
+            application: Mutex::default(),
             offices: Mutex::default(),
             leaders: Mutex::default(),
             hosts: Mutex::default(),
@@ -97,9 +89,9 @@ impl Maps {
     /// Returns the stored replicas.
     pub(crate) async fn load(
         self: &Arc<Self>,
-        officers: Arc<dyn Officers>,
+        application: Arc<dyn Application>,
     ) -> Result<Vec<(GroupId, ReplicaId, Arc<dyn Machine>)>> {
-        *lock(&self.officers) = Some(officers);
+        *lock(&self.application) = Some(application);
         let mut machines = Vec::new();
         for group in self.roles.keys().copied() {
             if let Some(machine) = MapMachine::load(self, group).await? {
@@ -109,20 +101,25 @@ impl Maps {
         Ok(machines)
     }
 
-    /// An empty replica, if the group is a map.
-    pub(crate) fn admit(
-        self: &Arc<Self>,
-        group: GroupId,
-        id: ReplicaId,
-    ) -> Option<Arc<dyn Machine>> {
-        self.roles.get(&group)?;
-        Some(Arc::new(MapMachine::empty(Arc::clone(self), group, id)))
+    /// Makes the empty replicas of maps, and leaves other groups to the program.
+    pub(crate) fn admission(self: &Arc<Self>, application: &Arc<dyn Application>) -> Admit {
+        let maps = Arc::clone(self);
+        let application = Arc::clone(application);
+        Arc::new(move |group, id, outline| match maps.roles.contains_key(&group) {
+            true => Some(Arc::new(MapMachine::empty(Arc::clone(&maps), group, id))),
+            false => application.admit(group, id, outline),
+        })
+    }
+
+    /// The metadata as this node has stored it, even without a leader. `None` without a replica.
+    pub(crate) async fn stored_catalog(self: &Arc<Self>) -> Option<Arc<Catalog>> {
+        Some(MapMachine::load(self, METADATA).await.ok()??.current())
     }
 
     /// Lets go of the program, which refers back to this.
     pub(crate) fn release(&self) {
-        let officers = lock(&self.officers).take();
-        drop(officers);
+        let application = lock(&self.application).take();
+        drop(application);
     }
 
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
@@ -167,9 +164,7 @@ impl Maps {
             (Some((session, leader)), Some(request)) => {
                 session.answer(&*leader, request, call.takes_pages).await
             }
-            (Some(_), None) => {
-                Err(MapError::Refused("the leader does not know this request".into()))
-            }
+            (Some(_), None) => Err(MapError::Refused(UNKNOWN_REQUEST.into())),
             (None, _) => Err(MapError::Unavailable),
         };
         let response = match answer {
@@ -232,8 +227,8 @@ impl Maps {
     }
 
     pub(super) fn has_data_on(&self, catalog: &Catalog, node: NodeId) -> bool {
-        let officers = lock(&self.officers).clone();
-        officers.is_none_or(|officers| officers.has_data_on(catalog, node))
+        let application = lock(&self.application).clone();
+        application.is_none_or(|application| application.has_data_on(catalog, node))
     }
 
     pub(super) fn is_draining(&self) -> bool {
@@ -250,8 +245,8 @@ impl Maps {
         group: GroupId,
         session: &Arc<MapSession>,
     ) -> Option<Arc<dyn MapLeader>> {
-        let officers = lock(&self.officers).clone()?;
-        let leader = officers.lead(group, Arc::clone(session));
+        let application = lock(&self.application).clone()?;
+        let leader = application.lead(group, Arc::clone(session));
         lock(&self.offices).insert(group, (Arc::clone(session), Arc::clone(&leader)));
         Some(leader)
     }

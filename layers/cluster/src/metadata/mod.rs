@@ -10,13 +10,12 @@ mod members;
 mod orders;
 mod placement;
 mod session;
-mod stored;
 
 pub use self::catalog::Catalog;
 pub(crate) use self::catalog::{founding_changes, member_change};
 pub(crate) use self::machine::write_founding;
 pub use self::maps::MapError;
-pub(crate) use self::maps::{Maps, Officers};
+pub(crate) use self::maps::Maps;
 pub(crate) use self::orders::UNKNOWN_REQUEST;
 pub use self::placement::Placement;
 pub use self::session::{MapLeader, MapSession};

@@ -33,7 +33,6 @@ pub trait MapLeader: Send + Sync {
 
 /// Reads and changes a map as its leader.
 pub struct MapSession {
-    maps: Arc<Maps>,
     machine: Arc<MapMachine>,
     leadership: Leadership,
     draft: Mutex<Draft>,
@@ -57,7 +56,7 @@ struct Draft {
 }
 
 /// Ends the session, and withdraws it from the node's maps.
-struct Ending<'a>(&'a MapSession, &'a Maps);
+struct Ending<'a>(&'a MapSession);
 
 impl MapSession {
     /// The map. It is the newest after [`confirm`](Self::confirm).
@@ -142,10 +141,9 @@ impl MapSession {
         }
     }
 
-    pub(super) async fn run(maps: Arc<Maps>, machine: Arc<MapMachine>, leadership: Leadership) {
+    pub(super) async fn run(machine: Arc<MapMachine>, leadership: Leadership) {
         let catalog = Catalog::clone(&machine.current());
         let session = Arc::new(Self {
-            maps: Arc::clone(&maps),
             machine,
             leadership,
             draft: Mutex::new(Draft { catalog, changes: Vec::new(), decisions: 0 }),
@@ -155,12 +153,13 @@ impl MapSession {
             applied: watch::Sender::new(0),
             has_ended: watch::Sender::new(false),
         });
+        let maps = &session.machine.maps;
         let Some(leader) = maps.enter(session.machine.group, &session) else { return };
-        let _ending = Ending(&session, &maps);
+        let _ending = Ending(&session);
         tokio::select! {
             _ = session.propose_changes() => {}
             () = leader.run() => {}
-            _ = session.review(&maps) => {}
+            _ = session.review(maps) => {}
         }
     }
 
@@ -201,7 +200,7 @@ impl MapSession {
             }
             Request::Order(order) => {
                 self.confirm().await?;
-                let maps = &self.maps;
+                let maps = &self.machine.maps;
                 self.update(|catalog, changes| orders::obey(maps, catalog, &order, changes))
                     .await?;
                 self.wants_review.notify_one();
@@ -253,6 +252,6 @@ impl MapSession {
 impl Drop for Ending<'_> {
     fn drop(&mut self) {
         self.0.has_ended.send_replace(true);
-        self.1.leave(self.0.machine.group);
+        self.0.machine.maps.leave(self.0.machine.group);
     }
 }

@@ -62,22 +62,15 @@ struct Calls {
 struct Waiting<'a>(&'a Link, u64);
 
 impl Link {
-    /// Connects in the background. `removal` is set if the peer says that this node was removed.
-    pub(crate) fn open(
-        dialer: &Arc<Dialer>,
-        address: String,
-        hello: Hello,
-        removal: Arc<SetOnce<String>>,
-    ) -> Arc<Self> {
+    /// Connects in the background.
+    pub(crate) fn open(dialer: &Arc<Dialer>, address: String, hello: Hello) -> Arc<Self> {
         let network = Arc::clone(&dialer.network);
-        Self::open_on(
-            dialer,
-            Route { network, address, connect_time: 2 * ELECTION_TIME, ping_period: ELECTION_TIME },
-            hello,
-            removal,
-        )
+        let route =
+            Route { network, address, connect_time: 2 * ELECTION_TIME, ping_period: ELECTION_TIME };
+        Self::open_on(dialer, route, hello, Arc::default())
     }
 
+    /// `removal` is set if the peer says that this node was removed.
     pub(super) fn open_on(
         dialer: &Arc<Dialer>,
         route: Route,

@@ -32,7 +32,7 @@ fn member() -> Hello {
 
 /// Returns the version of the protocol.
 async fn gossip(address: &str, dialer: Arc<Dialer>, hello: Hello) -> Result<u32, String> {
-    let link = Link::open(&dialer, address.into(), hello, Arc::default());
+    let link = Link::open(&dialer, address.into(), hello);
     let answer = link.call(Service::Gossip, "news".into(), Duration::from_secs(60)).await;
     let answer = answer.map_err(|error| error.to_string())?;
     assert_eq!(answer, "news");

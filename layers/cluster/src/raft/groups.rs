@@ -30,7 +30,7 @@ use crate::wire::{
     self, LogPoint, LogRecord, Members, PulseAnswer, ReplicaId, ReplicaReport, Survey, Voters,
     decode,
 };
-use crate::{GroupId, METADATA, NodeId, lock};
+use crate::{Config, GroupId, METADATA, NodeId, lock};
 
 const TOMBSTONE_PREFIX: &[u8] = b"tombstone/";
 const LOG_DIRECTORY: &str = "log";
@@ -49,8 +49,8 @@ pub(crate) type Admit =
 /// The replicas of a node.
 pub struct Groups {
     pub(super) host: Host,
-    pub(super) store: Store,
-    pub(super) peers: Arc<Peers>,
+    pub(crate) store: Store,
+    pub(crate) peers: Arc<Peers>,
     pub(super) pulse: Arc<Pulse>,
     pub(super) log: Arc<SharedLog>,
     pub(super) witness: Arc<Witness>,
@@ -113,11 +113,11 @@ impl ReplicaReport {
 impl Groups {
     pub(crate) async fn open(
         host: &Host,
+        config: &Config,
         store: Store,
         peers: Arc<Peers>,
-        directory: &str,
-        log_bytes: u64,
     ) -> Result<Arc<Self>> {
+        let Config { ref directory, log_bytes, .. } = *config;
         let mut tombstones = BTreeMap::new();
         for (group, replica) in store.list(TOMBSTONE_PREFIX).await? {
             let group = GroupId::from_be_bytes(group[..].try_into().unwrap_or_default());
@@ -415,23 +415,13 @@ impl Groups {
         else {
             return refusal("the node has no room for the replica");
         };
-        let replica = Arc::new(self.replica(group, id, machine, Held::default()));
+        let replica = Replica::new(self, group, id, machine, Held::default());
         replica.spawn(self, Election::AfterTimeout);
         state.replicas.insert(group, replica);
         Ok(())
     }
 
-    fn replica(
-        &self,
-        group: GroupId,
-        id: ReplicaId,
-        machine: Arc<dyn Machine>,
-        held: Held,
-    ) -> Replica {
-        Replica::new(id, machine, self.log.part(group, id, held), self.stage(group))
-    }
-
-    fn stage(&self, group: GroupId) -> Stage {
+    pub(super) fn stage(&self, group: GroupId) -> Stage {
         let fs = Arc::clone(&self.host.fs);
         Stage { fs, directory: self.directory.clone(), group, store: self.store.clone() }
     }
@@ -443,7 +433,7 @@ impl Groups {
         machine: Arc<dyn Machine>,
         held: Held,
     ) -> Arc<Replica> {
-        let replica = Arc::new(self.replica(group, id, machine, held));
+        let replica = Replica::new(self, group, id, machine, held);
         lock(&self.state).replicas.insert(group, Arc::clone(&replica));
         replica
     }

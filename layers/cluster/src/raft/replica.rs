@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::groups::Groups;
 use super::intake::Intake;
 use super::leadership::Leadership;
-use super::log::ReplicaLog;
+use super::log::{Held, ReplicaLog};
 use super::machine::{Machine, StateMachine};
 use super::outbound::{Followers, Outbound};
 use super::pulse::{Heard, Pulse};
@@ -96,17 +96,18 @@ pub(super) enum Election {
 
 impl Replica {
     pub(super) fn new(
+        groups: &Groups,
+        group: GroupId,
         id: ReplicaId,
         machine: Arc<dyn Machine>,
-        log: ReplicaLog,
-        stage: Stage,
-    ) -> Self {
-        Self {
-            group: stage.group,
+        held: Held,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            group,
             id,
             machine,
-            log,
-            stage,
+            log: groups.log.part(group, id, held),
+            stage: groups.stage(group),
             incoming: tokio::sync::Mutex::default(),
             intake: Arc::default(),
             followers: Arc::default(),
@@ -114,7 +115,7 @@ impl Replica {
             is_stopped: watch::Sender::new(false),
             raft: Mutex::default(),
             turn: Arc::default(),
-        }
+        })
     }
 
     /// `None` while it is not running.
