@@ -29,23 +29,13 @@ impl Agent {
     }
 
     /// Runs `work` while this server leads in `term`, and the views fit.
-    pub(super) async fn while_leading<T>(
+    pub(super) fn while_leading<T>(
         &self,
         term: u64,
         fits: impl Fn(&View) -> bool,
         work: impl Future<Output = T>,
-    ) -> Option<T> {
-        let mut views = self.gate.subscribe();
-        let change = async {
-            while self.term() == Some(term) && fits(&self.gate.view()) {
-                _ = views.changed().await;
-            }
-        };
-        tokio::select! {
-            biased;
-            () = change => None,
-            outcome = work => Some(outcome),
-        }
+    ) -> impl Future<Output = Option<T>> {
+        self.while_so(move |view| self.term() == Some(term) && fits(view), work)
     }
 
     pub(super) async fn receive(&self, transfer: Transfer) -> Result<(), Fault> {

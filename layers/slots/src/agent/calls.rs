@@ -11,6 +11,7 @@ use ferrokit_cluster::{
 };
 use ferrokit_engine::Error;
 use futures_util::future::{BoxFuture, join_all};
+use prost::Message;
 
 use super::Agent;
 use super::moving::Room;
@@ -81,6 +82,16 @@ pub(super) async fn call(
     let lane = if is_bulk { Lane::Bulk } else { Lane::Main };
     let reply = cluster.call(node, lane, encode(&Call { subject: Some(subject) }), time).await;
     Fault::or_answer_in(reply.map_err(|error| Fault::new(error.to_string()))?)
+}
+
+/// A [`call`] whose answer is a message.
+pub(super) async fn ask<M: Message + Default>(
+    cluster: &Cluster,
+    node: NodeId,
+    subject: Subject,
+    time: Duration,
+) -> Result<M, Fault> {
+    Ok(decode(call(cluster, node, subject, time).await?)?)
 }
 
 impl Agent {

@@ -7,9 +7,9 @@ use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::Agent;
-use super::calls::{Fault, call};
+use super::calls::{Fault, ask};
 use crate::wire::call::Subject;
-use crate::wire::{Custody, Holdings, Shard, decode};
+use crate::wire::{Custody, Holdings, Shard};
 use crate::{SlotSet, View, lock};
 
 /// A replica that takes longer to catch up counts as no copy.
@@ -57,7 +57,7 @@ impl Agent {
     pub(super) async fn ask_custody(&self, shard: &Shard, wanted: u32) -> Result<Custody, Fault> {
         self.send_map_to(shard.primary).await?;
         let cluster = self.current_cluster()?;
-        Ok(decode(call(&cluster, shard.primary, Subject::Custody(wanted), CALL_TIME).await?)?)
+        ask(&cluster, shard.primary, Subject::Custody(wanted), CALL_TIME).await
     }
 
     pub(super) async fn answer_custody(&self, wanted: u32) -> Result<Custody, Fault> {

@@ -16,7 +16,7 @@ use crate::wire::move_progress::Phase;
 use crate::wire::request::Order;
 use crate::wire::transfer::Step;
 use crate::wire::{Attempt, Failure, Move, MoveProgress, Transfer};
-use crate::{Backlog, Departure, MapError, NodeId, Precision, View, lock};
+use crate::{Backlog, Departure, NodeId, Precision, View, lock};
 
 const PIECE_BYTES: usize = 4 << 20;
 /// The slots are held once a round has no more bytes than this, or after so many rounds.
@@ -119,9 +119,7 @@ impl Agent {
                     (Order::Retry(Failure { attempt: Some(attempt), why }), None)
                 }
             };
-            while let Err(MapError::Refused(_) | MapError::Unavailable) =
-                self.ask_leader(order.clone()).await
-            {
+            while self.ask_leader(order.clone()).await.is_err() {
                 sleep(RETRY_PAUSE).await;
             }
         };
@@ -159,7 +157,7 @@ impl Agent {
         let keys = own.keys + of_tenants.keys;
         let bytes = own.bytes + of_tenants.bytes;
         *lock(sender.progress) = MoveProgress { keys, bytes, ..progress };
-        self.check_room_of(moving.to, own.bytes).await?;
+        self.check_room(moving.to, Room::Store, own.bytes).await?;
         if of_tenants.bytes > 0 {
             self.check_room(moving.to, Room::Device, bytes).await?;
         }

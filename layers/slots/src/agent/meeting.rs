@@ -1,7 +1,6 @@
 //! How two clusters become one. One of them is a single server, which gives up its own Raft group,
 //! and joins the other with its slots.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -43,11 +42,11 @@ impl Company {
 }
 
 /// The intent to leave, which is taken back unless it is kept.
-struct Leaving<'a>(&'a Agent, AtomicBool);
+struct Leaving<'a>(&'a Agent, bool);
 
 impl Drop for Leaving<'_> {
     fn drop(&mut self) {
-        lock(&self.0.company).is_leaving = self.1.load(Ordering::Relaxed);
+        lock(&self.0.company).is_leaving = self.1;
     }
 }
 
@@ -219,7 +218,7 @@ impl Agent {
     }
 
     async fn join(&self, address: &str) -> Result<(), Fault> {
-        let leaving = self.begin_to_leave()?;
+        let mut leaving = self.begin_to_leave()?;
         self.visit(address, Purpose::Join).await?;
         self.suspend();
         let slot_bounds =
@@ -232,7 +231,7 @@ impl Agent {
         });
         let stored = stored.await;
         tracing::info!(address, "the server joins a cluster");
-        leaving.1.store(true, Ordering::Relaxed);
+        leaving.1 = true;
         self.wants_restart.notify_one();
         Ok(stored?)
     }
@@ -244,7 +243,7 @@ impl Agent {
             return Err(Fault::busy("the server is meeting another one"));
         }
         company.is_leaving = true;
-        Ok(Leaving(self, AtomicBool::new(false)))
+        Ok(Leaving(self, false))
     }
 
     pub(super) async fn visit(
@@ -323,9 +322,9 @@ impl Agent {
 
     /// A server that has been alone has not known under which address others reach it.
     async fn learn_own_host(&self, dialed_host: &str) -> Result<(), Fault> {
-        let leaving = self.begin_to_leave()?;
+        let mut leaving = self.begin_to_leave()?;
         self.change_record(|record| dialed_host.clone_into(&mut record.toward)).await?;
-        leaving.1.store(true, Ordering::Relaxed);
+        leaving.1 = true;
         self.wants_restart.notify_one();
         Err(Fault::busy("the other server is learning its address"))
     }

@@ -309,7 +309,12 @@ impl Agent {
         work: impl Future<Output = T>,
     ) -> Option<T> {
         let mut views = self.gate.subscribe();
-        let change = async { _ = views.wait_for(|view| !fits(view)).await };
+        // Not `wait_for`: it would hold the gate's lock while `fits` locks the state.
+        let change = async {
+            while fits(&self.gate.view()) {
+                _ = views.changed().await;
+            }
+        };
         tokio::select! {
             biased;
             () = change => None,

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
 use super::Agent;
-use super::calls::{Fault, UNKNOWN_CALL, call};
+use super::calls::{Fault, UNKNOWN_CALL, ask, call};
 use crate::wire::call::Subject;
 use crate::wire::move_progress::Phase;
-use crate::wire::{Attempt, Move, MoveProgress, Shard, decode};
+use crate::wire::{Attempt, Move, MoveProgress, Shard};
 use crate::{join_address, lock};
 
 const ROOM_TIME: Duration = Duration::from_secs(2);
@@ -50,8 +50,7 @@ impl Agent {
             *lock(&self.moving.progress)
         } else {
             let cluster = self.current_cluster().ok()?;
-            let answer = call(&cluster, source, Subject::MoveProgress(true), PROGRESS_TIME).await;
-            decode(answer.ok()?).ok()?
+            ask(&cluster, source, Subject::MoveProgress(true), PROGRESS_TIME).await.ok()?
         };
         Some(if progress.move_id == moving.id { progress } else { MoveProgress::default() })
     }
@@ -70,10 +69,6 @@ impl Agent {
     }
 
     /// Fails if a server of the shard says that it has no room for so many bytes.
-    pub(super) async fn check_room_of(&self, shard: u64, bytes: u64) -> Result<(), Fault> {
-        self.check_room(shard, Room::Store, bytes).await
-    }
-
     pub(super) async fn check_room(&self, shard: u64, room: Room, bytes: u64) -> Result<(), Fault> {
         let cluster = self.current_cluster()?;
         let map = self.map();

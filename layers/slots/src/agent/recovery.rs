@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ferrokit_cluster::METADATA;
 use ferrokit_cluster::wire::ReplicaReport;
-use ferrokit_cluster::{Cluster, METADATA};
 use futures_util::future::BoxFuture;
-use prost::Message;
 use tokio::time::Instant;
 
 use super::Agent;
-use super::calls::{Fault, call};
+use super::calls::{Fault, ask};
 use crate::wire::call::Subject;
 use crate::wire::request::Order;
-use crate::wire::{Recovery, SlotMap, decode};
+use crate::wire::{Recovery, SlotMap};
 use crate::{MapError, NodeId, refuse};
 
 const CALL_TIME: Duration = Duration::from_secs(3);
@@ -47,9 +46,10 @@ impl Agent {
             let mut newest = SlotMap::clone(&self.map());
             let mut progress = BTreeMap::from([(cluster.id(), self.progress().await)]);
             for node in survivors.iter().copied().filter(|node| *node != cluster.id()) {
-                let map: SlotMap = ask(&cluster, node, Subject::Map(true)).await?;
+                let map: SlotMap = ask(&cluster, node, Subject::Map(true), CALL_TIME).await?;
                 newest = std::cmp::max_by_key(newest, map, |map| map.epoch);
-                progress.insert(node, ask(&cluster, node, Subject::Progress(true)).await?);
+                progress
+                    .insert(node, ask(&cluster, node, Subject::Progress(true), CALL_TIME).await?);
             }
             let mut lost: Vec<NodeId> =
                 surveys.keys().chain(newest.servers.keys()).copied().collect();
@@ -76,12 +76,4 @@ impl Agent {
             Ok(names)
         })
     }
-}
-
-async fn ask<M: Message + Default>(
-    cluster: &Cluster,
-    node: NodeId,
-    subject: Subject,
-) -> Result<M, Fault> {
-    Ok(decode(call(cluster, node, subject, CALL_TIME).await?)?)
 }

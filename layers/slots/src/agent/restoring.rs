@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::Agent;
 use super::arrival::Arriving;
 use super::calls::Fault;
+use super::moving::Room;
 use crate::wire::transfer::Step;
 use crate::wire::{Attempt, Transfer};
 use crate::{MapError, Precision, SlotSet, View, refuse};
@@ -27,7 +28,7 @@ impl Agent {
         // A damaged store cannot be measured, and needs the restore most.
         let Ok(present) = self.data.measure(&all, Precision::Sampled).await else { return Ok(()) };
         let shard = self.gate.view().shard().map_or(0, |shard| shard.id);
-        Ok(self.check_room_of(shard, bytes.saturating_sub(present.bytes)).await?)
+        Ok(self.check_room(shard, Room::Store, bytes.saturating_sub(present.bytes)).await?)
     }
 
     /// Prepares for about so many bytes of these slots.
@@ -41,8 +42,8 @@ impl Agent {
     ) -> Result<Restoration, MapError> {
         let Some(term) = self.term() else { return refuse("This server is no primary") };
         let work = async {
-            let view = self.gate.view();
-            self.check_room_of(view.shard().map_or(0, |shard| shard.id), bytes).await?;
+            let shard = self.gate.view().shard().map_or(0, |shard| shard.id);
+            self.check_room(shard, Room::Store, bytes).await?;
             self.begin_arrival(Attempt::default(), slots.clone(), Vec::new()).await
         };
         let arriving = self.while_unassigned(term, slots, work).await?;
