@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ferrokit_engine::{KeyspaceId, KvEngine, Result};
 use ferrokit_storage::Host;
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::async_trait;
@@ -194,53 +195,60 @@ impl Cluster {
     ///
     /// # Errors
     /// As `open`; `InvalidArgument` for an election time that is not allowed.
-    pub async fn open_with(host: &Host, config: Config, options: Options) -> Result<Arc<Self>> {
-        let Options { hints, election_time } = options;
-        if !Options::ELECTION_TIMES.contains(&election_time) {
-            let allowed = Options::ELECTION_TIMES;
-            return Err(refusal(format!(
-                "the election time is {election_time:?}, not in {allowed:?}"
-            )));
-        }
-        let store = config.store();
-        let dialer = config.dialer()?;
-        let identity = match store.get(IDENTITY_KEY).await? {
-            Some(identity) => identity,
-            None => join(host, &config, &dialer).await?,
-        };
-        let Identity { node, .. } = identity;
-        check_not_removed(&store).await?;
-        let last_run = store.get::<u64>(RUNS_KEY).await?;
-        check_log_exists(host, node, &config.directory, last_run)?;
-        let address = config.member.peer_address.clone();
-        let mut contacts: Contacts = store.get(CONTACTS_KEY).await?.unwrap_or_default();
-        let former_address = contacts.addresses.insert(node, address.clone());
-        let leads = Leads {
-            seeds: &config.seeds,
-            hints: if last_run.is_some() { &hints } else { &[] },
-            former_address: former_address.filter(|former| *former != address),
-        };
-        let mut peers = Peers::new(identity, address, contacts, dialer);
-        peers.election_time = election_time;
-        let peers = Arc::new(peers);
-        introduce(&peers, leads).await?;
-        // The count alone would go back with an older copy of the store, and gossip would ignore it.
-        let run = (last_run.unwrap_or_default() + 1).max(host.env.clock.now().0);
+    pub fn open_with(
+        host: &Host,
+        config: Config,
+        options: Options,
+    ) -> BoxFuture<'_, Result<Arc<Self>>> {
+        Box::pin(async move {
+            let Options { hints, election_time } = options;
+            if !Options::ELECTION_TIMES.contains(&election_time) {
+                let allowed = Options::ELECTION_TIMES;
+                return Err(refusal(format!(
+                    "the election time is {election_time:?}, not in {allowed:?}"
+                )));
+            }
+            let store = config.store();
+            let dialer = config.dialer()?;
+            let identity = match store.get(IDENTITY_KEY).await? {
+                Some(identity) => identity,
+                None => join(host, &config, &dialer).await?,
+            };
+            let Identity { node, .. } = identity;
+            check_not_removed(&store).await?;
+            let last_run = store.get::<u64>(RUNS_KEY).await?;
+            check_log_exists(host, node, &config.directory, last_run)?;
+            let address = config.member.peer_address.clone();
+            let mut contacts: Contacts = store.get(CONTACTS_KEY).await?.unwrap_or_default();
+            let former_address = contacts.addresses.insert(node, address.clone());
+            let leads = Leads {
+                seeds: &config.seeds,
+                hints: if last_run.is_some() { &hints } else { &[] },
+                former_address: former_address.filter(|former| *former != address),
+            };
+            let mut peers = Peers::new(identity, address, contacts, dialer);
+            peers.election_time = election_time;
+            let peers = Arc::new(peers);
+            introduce(&peers, leads).await?;
+            // The count alone would go back with an older copy of the store, and gossip would
+            // ignore it.
+            let run = (last_run.unwrap_or_default() + 1).max(host.env.clock.now().0);
 
-        let groups = Groups::open(host, &config, store.clone(), Arc::clone(&peers)).await?;
-        let gossip = Arc::new(Gossip::new(Arc::clone(&peers)));
-        let maps = Maps::new(Arc::clone(&groups), Arc::clone(&gossip), &config.maps);
-        Ok(Arc::new(Self {
-            store,
-            peers,
-            groups,
-            gossip,
-            maps: Arc::new(maps),
-            census: Mutex::default(),
-            config,
-            hints,
-            run,
-        }))
+            let groups = Groups::open(host, &config, store.clone(), Arc::clone(&peers)).await?;
+            let gossip = Arc::new(Gossip::new(Arc::clone(&peers)));
+            let maps = Maps::new(Arc::clone(&groups), Arc::clone(&gossip), &config.maps);
+            Ok(Arc::new(Self {
+                store,
+                peers,
+                groups,
+                gossip,
+                maps: Arc::new(maps),
+                census: Mutex::default(),
+                config,
+                hints,
+                run,
+            }))
+        })
     }
 
     /// Lets so much time pass between two rounds of gossip, instead of a second. A round still takes
@@ -253,24 +261,27 @@ impl Cluster {
     ///
     /// # Errors
     /// Those of the engine.
-    pub async fn run(
+    pub fn run(
         self: &Arc<Self>,
         application: Arc<dyn Application>,
         mut stored: Vec<(GroupId, ReplicaId, Arc<dyn Machine>)>,
         incoming: Incoming,
-    ) -> Result<()> {
-        let release = Release(Arc::clone(self));
-        tokio::spawn(async move { release.0.keep_records().await });
-        stored.extend(self.maps.load(Arc::clone(&application)).await?);
-        self.groups.run(stored, self.maps.admission(&application), self.config.log_bytes).await?;
+    ) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let release = Release(Arc::clone(self));
+            tokio::spawn(async move { release.0.keep_records().await });
+            stored.extend(self.maps.load(Arc::clone(&application)).await?);
+            let admit = self.maps.admission(&application);
+            self.groups.run(stored, admit, self.config.log_bytes).await?;
 
-        self.store.save(RUNS_KEY, &self.run).await?;
-        Arc::clone(&self.gossip).start(self.run, self.config.failure_timeout).await?;
-        tokio::spawn(Arc::clone(&self.maps).follow());
-        let cluster = Arc::clone(self);
-        tokio::spawn(async move { cluster.retire_when_due().await });
-        peers::serve(Arc::clone(&self.peers), self.handler(application), incoming);
-        Ok(())
+            self.store.save(RUNS_KEY, &self.run).await?;
+            Arc::clone(&self.gossip).start(self.run, self.config.failure_timeout).await?;
+            tokio::spawn(Arc::clone(&self.maps).follow());
+            let cluster = Arc::clone(self);
+            tokio::spawn(async move { cluster.retire_when_due().await });
+            peers::serve(Arc::clone(&self.peers), self.handler(application), incoming);
+            Ok(())
+        })
     }
 
     /// This node.
@@ -442,8 +453,8 @@ impl Cluster {
     ///
     /// # Errors
     /// Those of the log.
-    pub async fn close(&self) -> Result<()> {
-        self.groups.close().await
+    pub fn close(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(self.groups.close())
     }
 
     pub(crate) fn has_heard_leader_within(&self, time: Duration) -> bool {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_engine::{Error, ErrorKind, Result};
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::time::sleep;
 
 use crate::founding::{greet, refusal};
@@ -93,12 +93,14 @@ impl Cluster {
     ///
     /// # Errors
     /// If no such node answers there.
-    pub async fn greet(&self, address: &str) -> Result<(), CallError> {
-        let addresses = [address.to_owned()];
-        for (_, answer) in greet(&self.peers.dialer, &addresses, &self.peers.hello(0)).await {
-            self.peers.note_greeting(&answer?);
-        }
-        Ok(())
+    pub fn greet<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<(), CallError>> {
+        Box::pin(async move {
+            let addresses = [address.to_owned()];
+            for (_, answer) in greet(&self.peers.dialer, &addresses, &self.peers.hello(0)).await {
+                self.peers.note_greeting(&answer?);
+            }
+            Ok(())
+        })
     }
 
     /// It sends nothing while the leader answers, and has the same addresses as this node.

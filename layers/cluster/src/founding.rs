@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ferrokit_engine::{Error, ErrorKind, Result, WriteBatch};
 use ferrokit_storage::Host;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Config;
@@ -43,39 +43,41 @@ pub struct Founding {
 ///
 /// # Errors
 /// `InvalidArgument` if the store or one of the seeds belongs to a cluster.
-pub async fn found(
-    host: &Host,
-    config: &Config,
+pub fn found<'a>(
+    host: &'a Host,
+    config: &'a Config,
     founding: Founding,
-    batch: &mut WriteBatch,
-) -> Result<NodeId> {
-    let store = config.store();
-    if let Some(Identity { node, .. }) = store.get(IDENTITY_KEY).await? {
-        return Err(refusal(format!("the store is node {node} of a cluster already")));
-    }
-    for (seed, answer) in greet(&config.dialer()?, &config.seeds, &Hello::default()).await {
-        match answer {
-            Ok(Hello { node, .. }) => {
-                return Err(refusal(format!(
-                    "{seed} is node {node} of a cluster already: start this node without a bootstrap, and it joins"
-                )));
+    batch: &'a mut WriteBatch,
+) -> BoxFuture<'a, Result<NodeId>> {
+    Box::pin(async move {
+        let store = config.store();
+        if let Some(Identity { node, .. }) = store.get(IDENTITY_KEY).await? {
+            return Err(refusal(format!("the store is node {node} of a cluster already")));
+        }
+        for (seed, answer) in greet(&config.dialer()?, &config.seeds, &Hello::default()).await {
+            match answer {
+                Ok(Hello { node, .. }) => {
+                    return Err(refusal(format!(
+                        "{seed} is node {node} of a cluster already: start this node without a bootstrap, and it joins"
+                    )));
+                }
+                Err(CallError::Rejected(why)) => return Err(refusal(why)),
+                Err(_) => {}
             }
-            Err(CallError::Rejected(why)) => return Err(refusal(why)),
-            Err(_) => {}
         }
-    }
-    prepare_directory(host, &config.directory)?;
-    let first = Member { id: FIRST_NODE, ..config.member.clone() };
-    for group in config.maps.iter().map(|(group, _)| *group).chain([METADATA]) {
-        let own = founding.entries.iter().filter(|(of, _)| *of == group);
-        let mut changes: Vec<_> = own.map(|(_, change)| change.clone()).collect();
-        if group == METADATA {
-            changes.extend(founding_changes(&first, founding.replicas));
+        prepare_directory(host, &config.directory)?;
+        let first = Member { id: FIRST_NODE, ..config.member.clone() };
+        for group in config.maps.iter().map(|(group, _)| *group).chain([METADATA]) {
+            let own = founding.entries.iter().filter(|(of, _)| *of == group);
+            let mut changes: Vec<_> = own.map(|(_, change)| change.clone()).collect();
+            if group == METADATA {
+                changes.extend(founding_changes(&first, founding.replicas));
+            }
+            write_founding(&store, batch, group, FIRST_NODE, &changes);
         }
-        write_founding(&store, batch, group, FIRST_NODE, &changes);
-    }
-    store.put(batch, IDENTITY_KEY, &Identity { cluster: founding.cluster, node: FIRST_NODE });
-    Ok(FIRST_NODE)
+        store.put(batch, IDENTITY_KEY, &Identity { cluster: founding.cluster, node: FIRST_NODE });
+        Ok(FIRST_NODE)
+    })
 }
 
 /// Sends a request to the program at an address, whichever cluster that is in. It needs the token

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferrokit_engine::Result;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
@@ -87,25 +87,30 @@ impl Cluster {
         })
     }
 
-    pub(crate) async fn ask_node(
-        &self,
+    pub(crate) fn ask_node<'a>(
+        &'a self,
         node: NodeId,
-        request: &SurveyRequest,
+        request: &'a SurveyRequest,
         time: Duration,
-    ) -> Result<Survey, CallError> {
-        let asked = Instant::now();
-        let survey = match node == self.id() {
-            true => self.answer_survey(request.clone()).await,
-            false => decode(
-                self.peers.call(node, Lane::Main, Service::Survey, encode(request), time).await?,
-            ),
-        };
-        let mut survey = survey.map_err(|error| CallError::Lost(error.to_string()))?;
-        // The node has read its clock at some time during the call, so a slow call shows no offset.
-        let latest = self.groups.now_ms();
-        let earliest = latest.saturating_sub(asked.elapsed().as_millis() as u64);
-        let offset = |time: u64| time.wrapping_sub(time.clamp(earliest, latest)) as i64;
-        survey.clock_offset_ms = survey.time_ms.map(offset);
-        Ok(survey)
+    ) -> BoxFuture<'a, Result<Survey, CallError>> {
+        Box::pin(async move {
+            let asked = Instant::now();
+            let survey = match node == self.id() {
+                true => self.answer_survey(request.clone()).await,
+                false => {
+                    let call =
+                        self.peers.call(node, Lane::Main, Service::Survey, encode(request), time);
+                    decode(call.await?)
+                }
+            };
+            let mut survey = survey.map_err(|error| CallError::Lost(error.to_string()))?;
+            // The node has read its clock at some time during the call, so a slow call shows no
+            // offset.
+            let latest = self.groups.now_ms();
+            let earliest = latest.saturating_sub(asked.elapsed().as_millis() as u64);
+            let offset = |time: u64| time.wrapping_sub(time.clamp(earliest, latest)) as i64;
+            survey.clock_offset_ms = survey.time_ms.map(offset);
+            Ok(survey)
+        })
     }
 }

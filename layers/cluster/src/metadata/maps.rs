@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_engine::Result;
+use ferrokit_primitives::compiled_once;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -127,34 +128,40 @@ impl Maps {
     }
 
     /// Sends a request to the leader of a map, again and again until one answers.
-    pub(crate) async fn ask(&self, group: GroupId, request: Request) -> Result<Bytes, MapError> {
-        let deadline = Instant::now() + self.peers.patience(ASK_ELECTIONS);
-        let request = MapRequest { group, request: Some(request), takes_pages: true };
-        let mut next = self.leader(group);
-        let mut guesses = 0;
-        for attempt in 0.. {
-            let node = next.take().or_else(|| self.guess_leader(group, &mut guesses));
-            let node = node.ok_or(MapError::Unavailable)?;
-            match self.ask_node(node, &request).await {
-                Some(Response::Answer(answer)) => {
-                    lock(&self.leaders).insert(group, node);
-                    return Ok(answer);
+    pub(crate) fn ask(
+        &self,
+        group: GroupId,
+        request: Request,
+    ) -> impl Future<Output = Result<Bytes, MapError>> {
+        compiled_once(async move {
+            let deadline = Instant::now() + self.peers.patience(ASK_ELECTIONS);
+            let request = MapRequest { group, request: Some(request), takes_pages: true };
+            let mut next = self.leader(group);
+            let mut guesses = 0;
+            for attempt in 0.. {
+                let node = next.take().or_else(|| self.guess_leader(group, &mut guesses));
+                let node = node.ok_or(MapError::Unavailable)?;
+                match self.ask_node(node, &request).await {
+                    Some(Response::Answer(answer)) => {
+                        lock(&self.leaders).insert(group, node);
+                        return Ok(answer);
+                    }
+                    Some(Response::Refusal(why)) => return Err(MapError::Refused(why)),
+                    Some(Response::Redirection(other)) if other != 0 && other != node => {
+                        next = Some(other)
+                    }
+                    _ => drop(lock(&self.leaders).remove(&group)),
                 }
-                Some(Response::Refusal(why)) => return Err(MapError::Refused(why)),
-                Some(Response::Redirection(other)) if other != 0 && other != node => {
-                    next = Some(other)
+                if Instant::now() >= deadline {
+                    break;
                 }
-                _ => drop(lock(&self.leaders).remove(&group)),
+                if attempt > 0 {
+                    sleep(PAUSE).await;
+                }
+                next = next.or_else(|| self.groups.leader(group).filter(|leader| *leader != node));
             }
-            if Instant::now() >= deadline {
-                break;
-            }
-            if attempt > 0 {
-                sleep(PAUSE).await;
-            }
-            next = next.or_else(|| self.groups.leader(group).filter(|leader| *leader != node));
-        }
-        Err(MapError::Unavailable)
+            Err(MapError::Unavailable)
+        })
     }
 
     pub(crate) async fn answer(&self, call: MapRequest) -> MapResponse {

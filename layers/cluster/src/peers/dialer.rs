@@ -4,7 +4,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, Result};
-use futures_util::Stream;
+use futures_util::FutureExt;
+use futures_util::stream::BoxStream;
 use hyper_util::rt::TokioIo;
 use prost::Message;
 use tonic::codegen::http::Uri;
@@ -75,13 +76,14 @@ impl Dialer {
         self.endpoint(address).map(drop).map_err(|why| Error::invalid("cluster", why))
     }
 
-    /// Returns the peer's greeting, and the stream of its answers.
+    /// Returns the peer's greeting, and the stream of its answers. `calls` is boxed, because each
+    /// type of stream would compile the whole client of HTTP/2 again.
     pub(super) async fn dial(
         &self,
         network: Arc<dyn Network>,
         address: &str,
         hello: Hello,
-        calls: impl Stream<Item = Frames> + Send + 'static,
+        calls: BoxStream<'static, Frames>,
         meter: Arc<Meter>,
     ) -> Result<(Hello, Streaming<Frames>), Status> {
         let target = address.to_owned();
@@ -104,7 +106,8 @@ impl Dialer {
             request.metadata_mut().insert_bin(TOKEN_HEADER, token);
         }
         let mut client = PeerClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let response = client.exchange(request).await?;
+        // Without this box, rustc cannot prove that the future is `Send`.
+        let response = client.exchange(request).boxed().await?;
         Ok((hello_in(response.metadata())?, response.into_inner()))
     }
 

@@ -82,7 +82,7 @@ impl Link {
         let running = Arc::clone(&link);
         let dialer = Arc::clone(dialer);
         tokio::spawn(async move {
-            let calls = Arc::clone(&running.outbox).stream();
+            let calls = Box::pin(Arc::clone(&running.outbox).stream());
             let dial = dialer.dial(network, &address, hello, calls, Arc::clone(&running.meter));
             let dialed = timeout(connect_time, dial).await;
             let error = match dialed.unwrap_or_else(|_| Err(Status::unavailable("no answer"))) {

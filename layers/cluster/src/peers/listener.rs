@@ -217,7 +217,7 @@ impl Listener {
         let socket = self.peers.connect_along(&hello.onward).await;
         let socket = socket.map_err(|error| Status::unavailable(error.to_string()))?;
         let (outgoing, outlet) = splice(socket);
-        Ok((outgoing.boxed(), Box::pin(outlet.pour(incoming))))
+        Ok((outgoing, Box::pin(outlet.pour(incoming))))
     }
 
     async fn answer(&self, from: NodeId, mut calls: Streaming<Frames>, outbox: &Arc<Outbox>) {

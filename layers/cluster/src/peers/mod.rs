@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ferrokit_primitives::compiled_once;
 use tokio::runtime::Handle;
 use tokio::sync::{SetOnce, watch};
 
@@ -163,24 +164,26 @@ impl Peers {
         self.call_in(node, class, service, body, time)
     }
 
-    pub(crate) async fn call_in(
+    pub(crate) fn call_in(
         self: &Arc<Self>,
         node: NodeId,
         class: Class,
         service: Service,
         body: Bytes,
         time: Duration,
-    ) -> Result<Bytes, CallError> {
-        let class = if planted::is(Fault::HeartbeatsBehindData) { Class::Main } else { class };
-        self.check_not_retired()?;
-        let link = self.link(node, class)?;
-        self.calls_sent[service as usize].fetch_add(1, Ordering::Relaxed);
-        let heard = link.bytes_heard();
-        let answer = link.call(service, body, time).await;
-        if answer.is_err() && link.bytes_heard() == heard {
-            self.doubt(node, class);
-        }
-        answer
+    ) -> impl Future<Output = Result<Bytes, CallError>> {
+        compiled_once(async move {
+            let class = if planted::is(Fault::HeartbeatsBehindData) { Class::Main } else { class };
+            self.check_not_retired()?;
+            let link = self.link(node, class)?;
+            self.calls_sent[service as usize].fetch_add(1, Ordering::Relaxed);
+            let heard = link.bytes_heard();
+            let answer = link.call(service, body, time).await;
+            if answer.is_err() && link.bytes_heard() == heard {
+                self.doubt(node, class);
+            }
+            answer
+        })
     }
 
     /// A short election time does not shorten time limits, since they also cover work.

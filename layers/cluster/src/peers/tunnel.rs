@@ -5,7 +5,8 @@ use std::io;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use futures_util::{Stream, StreamExt, future};
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, future};
 use tokio::io::{AsyncWriteExt, WriteHalf, duplex, split};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -65,14 +66,14 @@ impl Peers {
 }
 
 /// Turns a socket into the two directions of a gRPC stream.
-pub(super) fn splice(socket: Box<dyn Socket>) -> (impl Stream<Item = Frames> + Send, Outlet) {
+pub(super) fn splice(socket: Box<dyn Socket>) -> (BoxStream<'static, Frames>, Outlet) {
     let (reader, socket) = split(socket);
     let (_is_open, has_closed) = oneshot::channel();
     let outgoing = ReaderStream::with_capacity(reader, PIECE_BYTES)
         .filter_map(|piece| future::ready(piece.ok()))
         .map(|body| Frames { frames: vec![Frame { body, ..Frame::default() }] })
         .take_until(has_closed);
-    (outgoing, Outlet { socket, _is_open })
+    (outgoing.boxed(), Outlet { socket, _is_open })
 }
 
 impl Outlet {

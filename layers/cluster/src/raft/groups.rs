@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_engine::{Durability, Error, ErrorKind, Result, WriteBatch};
+use ferrokit_primitives::compiled_once;
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{Host, remove_temporary_files};
 use tokio::sync::Semaphore;
@@ -228,18 +229,20 @@ impl Groups {
     ///
     /// # Errors
     /// Those of the engine. The call can be repeated.
-    pub async fn remove(&self, group: GroupId, id: ReplicaId) -> Result<()> {
-        let Some(replica) = self.condemn(group, id).await else { return Ok(()) };
-        let _turn = replica.incoming.lock().await;
-        if self.get(group).is_none_or(|current| current.id != id) {
-            return Ok(());
-        }
-        self.store.save(&numbered(TOMBSTONE_PREFIX, group), &id).await?;
-        replica.stage.discard()?;
-        self.store.with_room(|| replica.machine.erase()).await?;
-        self.forget(group);
-        tracing::debug!(group, "a replica was removed");
-        Ok(())
+    pub fn remove(&self, group: GroupId, id: ReplicaId) -> impl Future<Output = Result<()>> {
+        compiled_once(async move {
+            let Some(replica) = self.condemn(group, id).await else { return Ok(()) };
+            let _turn = replica.incoming.lock().await;
+            if self.get(group).is_none_or(|current| current.id != id) {
+                return Ok(());
+            }
+            self.store.save(&numbered(TOMBSTONE_PREFIX, group), &id).await?;
+            replica.stage.discard()?;
+            self.store.with_room(|| replica.machine.erase()).await?;
+            self.forget(group);
+            tracing::debug!(group, "a replica was removed");
+            Ok(())
+        })
     }
 
     /// The node that leads a group with a replica here, as far as this node knows.

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ferrokit_primitives::compiled_once;
 use openraft::async_runtime::WatchReceiver;
 use openraft::impls::ProgressResponder;
 use openraft::vote::leader_id_std::CommittedLeaderId;
@@ -75,17 +76,19 @@ impl Leadership {
     ///
     /// # Errors
     /// Within about an election time, if no majority answers.
-    pub async fn confirm(&self) -> Result<(), Deposed> {
-        let started = Instant::now();
-        // Not `ensure_linearizable`: in this version of openraft it can wait for ever, for an index
-        // that a later leader has cut off.
-        let confirmation = self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex);
-        let linearizer = timeout(2 * self.lease(), confirmation).await?.map_err(|_| Deposed)?;
-        if linearizer.read_log_id().committed_leader_id().term != self.0.term {
-            return Err(Deposed);
-        }
-        self.note_contact(started);
-        Ok(())
+    pub fn confirm(&self) -> impl Future<Output = Result<(), Deposed>> {
+        compiled_once(async move {
+            let started = Instant::now();
+            // Not `ensure_linearizable`: in this version of openraft it can wait for ever, for an
+            // index that a later leader has cut off.
+            let confirmation = self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex);
+            let linearizer = timeout(2 * self.lease(), confirmation).await?.map_err(|_| Deposed)?;
+            if linearizer.read_log_id().committed_leader_id().term != self.0.term {
+                return Err(Deposed);
+            }
+            self.note_contact(started);
+            Ok(())
+        })
     }
 
     /// Wakes an idle group, whose proposals openraft would refuse. After a failure here, a caller
@@ -104,17 +107,19 @@ impl Leadership {
     /// # Errors
     /// The command may still be applied. The caller must return from [`lead`](super::Machine::lead)
     /// before it decides anything else.
-    pub async fn propose(&self, command: Bytes) -> Result<(), Deposed> {
-        self.wake().await?;
-        let started = Instant::now();
-        let time = self.stall_time() + transfer_time(command.len());
-        let (responder, applied) = ProgressResponder::complete_only();
-        let write = self.0.raft.write(Command(command)).responder(responder);
-        write.with_leader(CommittedLeaderId::new(self.0.term)).await.map_err(|_| Deposed)?;
-        let applied = timeout(time, applied).await.inspect_err(|_| self.resign())?;
-        applied.map_err(|_| Deposed)?.map_err(|_| Deposed)?;
-        self.note_contact(started);
-        Ok(())
+    pub fn propose(&self, command: Bytes) -> impl Future<Output = Result<(), Deposed>> {
+        compiled_once(async move {
+            self.wake().await?;
+            let started = Instant::now();
+            let time = self.stall_time() + transfer_time(command.len());
+            let (responder, applied) = ProgressResponder::complete_only();
+            let write = self.0.raft.write(Command(command)).responder(responder);
+            write.with_leader(CommittedLeaderId::new(self.0.term)).await.map_err(|_| Deposed)?;
+            let applied = timeout(time, applied).await.inspect_err(|_| self.resign())?;
+            applied.map_err(|_| Deposed)?.map_err(|_| Deposed)?;
+            self.note_contact(started);
+            Ok(())
+        })
     }
 
     /// Whether a node has a voter that answers, and that lacks few entries.
@@ -165,47 +170,51 @@ impl Leadership {
     ///
     /// # Errors
     /// A change may have been begun. The next call goes on with it.
-    pub async fn place(&self, nodes: &[NodeId]) -> Result<Placing, Deposed> {
-        let members = self.members();
-        let own = self.0.replica.id;
-        if let [_, .., last] = &members.voters[..] {
-            return self.change(last.replicas.iter().copied().into()).await;
-        }
-        let gone = self.0.replica.followers.gone.borrow().clone();
-        let is_wanted =
-            |replica: &ReplicaId| nodes.contains(&replica.node) && !gone.contains(replica);
-        let strays: BTreeSet<_> =
-            members.learners.iter().copied().filter(|it| !is_wanted(it)).collect();
-        if !strays.is_empty() {
-            return self.change(ChangeMembers::RemoveNodes(strays)).await;
-        }
-        if members.voting().any(|voter| gone.contains(&voter)) {
-            return self.change(ChangeMembers::RemoveVoters(gone)).await;
-        }
-        let present = members.nodes();
-        let index = self.0.replica.log.last().unwrap_or_default().index;
-        let newcomer =
-            |node: &NodeId| (ReplicaId { node: *node, term: self.0.term, index }, EmptyNode {});
-        let newcomers: BTreeMap<_, _> =
-            nodes.iter().filter(|it| !present.contains(it)).map(newcomer).collect();
-        if !newcomers.is_empty() {
-            return self.change(ChangeMembers::AddNodes(newcomers)).await;
-        }
-        let wanted: BTreeSet<_> = members.replicas().filter(is_wanted).collect();
-        if members.voting().eq(wanted.iter().copied()) {
-            return Ok(Placing::Done);
-        }
-        let ready = wanted.iter().filter(|replica| self.is_caught_up(**replica)).count();
-        if 2 * ready <= wanted.len() || !members.learners.iter().all(|it| self.is_caught_up(*it)) {
-            return Ok(Placing::UnderWay);
-        }
-        if wanted.contains(&own) {
-            return self.change(ChangeMembers::ReplaceAllVoters(wanted)).await;
-        }
-        match nodes.iter().find(|node| self.can_succeed(**node)) {
-            Some(successor) => Ok(Placing::HandOver(*successor)),
-            None => self.change(wanted.into_iter().chain([own]).into()).await,
-        }
+    pub fn place(&self, nodes: &[NodeId]) -> impl Future<Output = Result<Placing, Deposed>> {
+        compiled_once(async move {
+            let members = self.members();
+            let own = self.0.replica.id;
+            if let [_, .., last] = &members.voters[..] {
+                return self.change(last.replicas.iter().copied().into()).await;
+            }
+            let gone = self.0.replica.followers.gone.borrow().clone();
+            let is_wanted =
+                |replica: &ReplicaId| nodes.contains(&replica.node) && !gone.contains(replica);
+            let strays: BTreeSet<_> =
+                members.learners.iter().copied().filter(|it| !is_wanted(it)).collect();
+            if !strays.is_empty() {
+                return self.change(ChangeMembers::RemoveNodes(strays)).await;
+            }
+            if members.voting().any(|voter| gone.contains(&voter)) {
+                return self.change(ChangeMembers::RemoveVoters(gone)).await;
+            }
+            let present = members.nodes();
+            let index = self.0.replica.log.last().unwrap_or_default().index;
+            let newcomer =
+                |node: &NodeId| (ReplicaId { node: *node, term: self.0.term, index }, EmptyNode {});
+            let newcomers: BTreeMap<_, _> =
+                nodes.iter().filter(|it| !present.contains(it)).map(newcomer).collect();
+            if !newcomers.is_empty() {
+                return self.change(ChangeMembers::AddNodes(newcomers)).await;
+            }
+            let wanted: BTreeSet<_> = members.replicas().filter(is_wanted).collect();
+            if members.voting().eq(wanted.iter().copied()) {
+                return Ok(Placing::Done);
+            }
+            let ready = wanted.iter().filter(|replica| self.is_caught_up(**replica)).count();
+            if 2 * ready <= wanted.len()
+                || !members.learners.iter().all(|it| self.is_caught_up(*it))
+            {
+                return Ok(Placing::UnderWay);
+            }
+            if wanted.contains(&own) {
+                return self.change(ChangeMembers::ReplaceAllVoters(wanted)).await;
+            }
+            match nodes.iter().find(|node| self.can_succeed(**node)) {
+                Some(successor) => Ok(Placing::HandOver(*successor)),
+                None => self.change(wanted.into_iter().chain([own]).into()).await,
+            }
+        })
     }
 
     pub(super) async fn hand_over_if_hung(&self) {

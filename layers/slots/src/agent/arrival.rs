@@ -1,6 +1,7 @@
 //! The new primary's side of a move.
 
 use bytes::BytesMut;
+use ferrokit_primitives::compiled_once;
 
 use super::Agent;
 use super::calls::Fault;
@@ -89,33 +90,35 @@ impl Agent {
         Ok(Arriving { attempt, slots, provenances, arrival, pieces: BytesMut::new() })
     }
 
-    pub(super) async fn take_step(
+    pub(super) fn take_step(
         &self,
         arriving: &mut Arriving,
         transfer: Transfer,
-    ) -> Result<(), Fault> {
-        let Arriving { attempt, slots, provenances, arrival, pieces } = arriving;
-        match transfer.step() {
-            Step::Begin => {}
-            Step::Piece if pieces.len() > CHUNK_BYTES_MAX => {
-                return Err(Fault::new("a chunk is too long"));
-            }
-            Step::Piece => pieces.extend_from_slice(&transfer.piece),
-            Step::LastPiece if pieces.is_empty() => arrival.store(transfer.piece).await?,
-            Step::LastPiece => {
-                pieces.extend_from_slice(&transfer.piece);
-                arrival.store(std::mem::take(pieces).freeze()).await?;
-            }
-            Step::Sync | Step::Seal => {
-                if transfer.step() == Step::Seal {
-                    // From here on no FLUSHALL comes between, and redirected clients wait.
-                    self.change(|state| state.switching.push(*attempt));
-                    self.gate.drained().await;
-                    self.data.note_arrived(slots, provenances).await?;
+    ) -> impl Future<Output = Result<(), Fault>> {
+        compiled_once(async move {
+            let Arriving { attempt, slots, provenances, arrival, pieces } = arriving;
+            match transfer.step() {
+                Step::Begin => {}
+                Step::Piece if pieces.len() > CHUNK_BYTES_MAX => {
+                    return Err(Fault::new("a chunk is too long"));
                 }
-                tokio::join!(arrival.sync(), self.data.replicated(None)).0?;
+                Step::Piece => pieces.extend_from_slice(&transfer.piece),
+                Step::LastPiece if pieces.is_empty() => arrival.store(transfer.piece).await?,
+                Step::LastPiece => {
+                    pieces.extend_from_slice(&transfer.piece);
+                    arrival.store(std::mem::take(pieces).freeze()).await?;
+                }
+                Step::Sync | Step::Seal => {
+                    if transfer.step() == Step::Seal {
+                        // From here on no FLUSHALL comes between, and redirected clients wait.
+                        self.change(|state| state.switching.push(*attempt));
+                        self.gate.drained().await;
+                        self.data.note_arrived(slots, provenances).await?;
+                    }
+                    tokio::join!(arrival.sync(), self.data.replicated(None)).0?;
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }

@@ -10,6 +10,7 @@ use ferrokit_cluster::{
     Application, Catalog, Cluster, GroupId, Lane, Machine, MapLeader, MapSession,
 };
 use ferrokit_engine::Error;
+use ferrokit_primitives::compiled_once;
 use futures_util::future::{BoxFuture, join_all};
 use prost::Message;
 
@@ -72,16 +73,18 @@ fn reply(outcome: Result<Bytes, Fault>) -> Bytes {
     })
 }
 
-pub(super) async fn call(
+pub(super) fn call(
     cluster: &Cluster,
     node: NodeId,
     subject: Subject,
     time: Duration,
-) -> Result<Bytes, Fault> {
-    let is_bulk = matches!(subject, Subject::Transfer(_) | Subject::Publications(_));
-    let lane = if is_bulk { Lane::Bulk } else { Lane::Main };
-    let reply = cluster.call(node, lane, encode(&Call { subject: Some(subject) }), time).await;
-    Fault::or_answer_in(reply.map_err(|error| Fault::new(error.to_string()))?)
+) -> impl Future<Output = Result<Bytes, Fault>> {
+    compiled_once(async move {
+        let is_bulk = matches!(subject, Subject::Transfer(_) | Subject::Publications(_));
+        let lane = if is_bulk { Lane::Bulk } else { Lane::Main };
+        let reply = cluster.call(node, lane, encode(&Call { subject: Some(subject) }), time).await;
+        Fault::or_answer_in(reply.map_err(|error| Fault::new(error.to_string()))?)
+    })
 }
 
 /// A [`call`] whose answer is a message.
