@@ -7,11 +7,13 @@ mod codec;
 mod convert;
 mod limits;
 mod problems;
+mod range_set;
 mod reason;
 mod transaction_id;
 
 pub use ferrokit_tls::certificate_advice;
 pub use limits::{KEY_BYTES_MAX, TRANSACTION_BYTES_MAX, TRANSACTION_ITEMS_MAX, VALUE_BYTES_MAX};
+pub use range_set::RangeSet;
 pub use reason::{REASON_HEADER, full_store, is_full_store, is_lost_cursor, lost_cursor};
 pub use transaction_id::TransactionId;
 

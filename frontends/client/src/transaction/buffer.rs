@@ -1,12 +1,13 @@
 //! [`Buffer`]: what a transaction has read and written. A refused write leaves it unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use bytes::Bytes;
+use ferrokit_proto::RangeSet;
 use ferrokit_proto::v1::{CommitRequest, Limits, Operation, Range, Write};
 use ferrokit_transact::{Mutation, StampAt};
 
-use super::range_set::{RangeSet, bounds};
 use crate::error::{Error, Result};
 
 /// What a transaction does to one key.
@@ -101,7 +102,9 @@ impl Buffer {
     }
 
     pub(super) fn keys_in(&self, range: &Range) -> impl DoubleEndedIterator<Item = &Bytes> {
-        self.keys.range(bounds(range)).map(|(key, _)| key)
+        // A `BTreeMap` panics if its bounds are inverted.
+        let end = range.end.as_ref().map_or(Unbounded, |end| Excluded(end.max(&range.begin)));
+        self.keys.range::<Bytes, _>((Included(&range.begin), end)).map(|(key, _)| key)
     }
 
     pub(super) fn note_key(&mut self, key: Bytes) {
@@ -195,7 +198,7 @@ impl Buffer {
             }
         }
         writes.append(&mut self.stamped_keys);
-        if writes.is_empty() && self.write_conflicts.len() == 0 {
+        if writes.is_empty() && self.write_conflicts.iter().next().is_none() {
             return Ok(None);
         }
         self.overflow.take().map_or(Ok(()), Err)?;
@@ -224,7 +227,7 @@ impl Buffer {
 
     fn check(&self, size: Size) -> tonic::Result<()> {
         let sets = [&self.cleared, &self.write_conflicts, &self.read_ranges];
-        let sizes = sets.map(|set| Size { items: set.len(), bytes: set.bytes });
+        let sizes = sets.map(|set| Size { items: set.iter().len(), bytes: set.bytes() });
         let Size { items, bytes } = sizes.into_iter().fold(size, Size::plus);
         self.limits.check_transaction(items, bytes)
     }

@@ -1,7 +1,6 @@
 //! [`Transaction`]: reads at one timestamp, with the buffered writes on top.
 
 mod buffer;
-mod range_set;
 mod ranges;
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};

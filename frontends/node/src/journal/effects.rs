@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ferrokit_proto::RangeSet;
 use ferrokit_proto::v1::{Effects, KeyValue, Range};
 
 /// About what an item takes in memory beside its bytes, and more than it takes in a message.
@@ -27,7 +28,8 @@ impl EffectsBuilder {
             self.bytes += range.bytes() + ITEM_BYTES;
         }
         let end = self.cleared.entry(range.begin).or_insert_with(|| range.end.clone());
-        *end = later_end(end.take(), range.end);
+        // `None` lies after all keys.
+        *end = end.take().zip(range.end).map(|(old, new)| old.max(new));
     }
 
     /// Stores a value, or removes the key.
@@ -50,19 +52,15 @@ impl EffectsBuilder {
 
     /// Joins the ranges that touch, and leaves out the removals of keys within them.
     pub(super) fn build(self) -> Effects {
-        let mut effects = Effects::default();
+        let mut cleared = RangeSet::default();
         for (begin, end) in self.cleared {
-            match effects.cleared.last_mut() {
-                Some(last) if last.end.as_ref().is_none_or(|last_end| *last_end >= begin) => {
-                    last.end = later_end(last.end.take(), end);
-                }
-                _ => effects.cleared.push(Range { begin, end }),
-            }
+            cleared.insert(Range { begin, end });
         }
+        let mut effects = Effects { cleared: cleared.iter().collect(), ..Effects::default() };
         for (key, value) in self.values {
             match value {
                 Some(value) => effects.puts.push(KeyValue { key, value }),
-                None if is_within(&effects.cleared, &key) => {}
+                None if cleared.contains(&key) => {}
                 None => effects.deletes.push(key),
             }
         }
@@ -79,17 +77,6 @@ pub(super) fn restrict(effects: &mut Effects, range: &Range) {
     effects.cleared.retain(|cleared| !cleared.is_empty());
     effects.deletes.retain(|key| range.contains(key));
     effects.puts.retain(|put| range.contains(&put.key));
-}
-
-/// `None` lies after all keys.
-fn later_end(one: Option<Bytes>, other: Option<Bytes>) -> Option<Bytes> {
-    Some(one?.max(other?))
-}
-
-/// The ranges are in order, and do not overlap.
-fn is_within(ranges: &[Range], key: &[u8]) -> bool {
-    let begun = ranges.partition_point(|range| *range.begin <= *key);
-    ranges[..begun].last().is_some_and(|range| range.contains(key))
 }
 
 #[cfg(test)]

@@ -1,74 +1,43 @@
 //! [`KeySet`]: the keys of some prefixes, as sorted intervals.
 
+use std::collections::BTreeMap;
+
 use ferrokit_engine::KeyRange;
+use ferrokit_proto::RangeSet;
+use ferrokit_proto::v1::Range;
 
 use super::Prefix;
 
-/// Intervals neither overlap nor touch. So a range is covered only if one interval covers it.
-pub(super) struct KeySet(Vec<Interval>);
-
-struct Interval {
-    namespace: i32,
-    begin: Vec<u8>,
-    /// `None` is the end of the namespace.
-    end: Option<Vec<u8>>,
-}
+/// The ranges of each namespace. They do not touch, so a range is covered only if one covers it.
+pub(super) struct KeySet(BTreeMap<i32, RangeSet>);
 
 impl KeySet {
     pub(super) fn new(prefixes: &[Prefix]) -> Self {
-        let mut sorted: Vec<_> = prefixes.iter().map(Interval::of).collect();
-        sorted.sort_by(|left, right| left.start().cmp(&right.start()));
-        let mut merged: Vec<Interval> = Vec::new();
-        for next in sorted {
-            match merged.last_mut() {
-                Some(last)
-                    if last.namespace == next.namespace && last.reaches(Some(&next.begin)) =>
-                {
-                    if !last.reaches(next.end.as_deref()) {
-                        last.end = next.end;
-                    }
-                }
-                _ => merged.push(next),
-            }
+        let mut sets = BTreeMap::<i32, RangeSet>::new();
+        for prefix in prefixes {
+            let range = Range::from(&KeyRange::prefix(&prefix.bytes));
+            sets.entry(prefix.namespace.into()).or_default().insert(range);
         }
-        Self(merged)
+        Self(sets)
     }
 
     pub(super) fn contains(&self, namespace: i32, key: &[u8]) -> bool {
-        let interval = self.last_begun(namespace, key);
-        interval.is_some_and(|it| it.end.as_deref().is_none_or(|end| key < end))
+        self.0.get(&namespace).is_some_and(|set| set.contains(key))
     }
 
     /// An empty range is covered if it begins in the set or at an end of it, as after a last page.
     pub(super) fn covers(&self, namespace: i32, begin: &[u8], end: Option<&[u8]>) -> bool {
-        let interval = self.last_begun(namespace, begin);
-        interval.is_some_and(|it| it.reaches(Some(begin)) && it.reaches(end))
+        let range = self.0.get(&namespace).and_then(|set| set.last_up_to(Some(begin)));
+        let is_before = |limit: &[u8]| begin <= limit && end.is_some_and(|end| end <= limit);
+        range.is_some_and(|range| range.end.as_deref().is_none_or(is_before))
     }
 
-    /// The first start of an interval at or after a key, in the order of all keys.
+    /// The first start of a range at or after a key, in the order of all keys.
     pub(super) fn next_start(&self, namespace: i32, key: &[u8]) -> Option<(i32, &[u8])> {
-        let index = self.0.partition_point(|it| it.start() < (namespace, key));
-        self.0.get(index).map(Interval::start)
-    }
-
-    fn last_begun(&self, namespace: i32, key: &[u8]) -> Option<&Interval> {
-        let begun = self.0.partition_point(|it| it.start() <= (namespace, key));
-        self.0.get(begun.checked_sub(1)?).filter(|it| it.namespace == namespace)
-    }
-}
-
-impl Interval {
-    fn of(prefix: &Prefix) -> Self {
-        let (begin, end) = KeyRange::prefix(&prefix.bytes).to_half_open();
-        Self { namespace: prefix.namespace.into(), begin, end }
-    }
-
-    fn start(&self) -> (i32, &[u8]) {
-        (self.namespace, &self.begin)
-    }
-
-    fn reaches(&self, bound: Option<&[u8]>) -> bool {
-        self.end.as_deref().is_none_or(|end| bound.is_some_and(|bound| bound <= end))
+        self.0.range(namespace..).find_map(|(&own, set)| {
+            let from = if own == namespace { key } else { &[] };
+            Some((own, &set.first_from(from)?.begin[..]))
+        })
     }
 }
 
