@@ -121,10 +121,7 @@ impl Client {
 
     /// The node's engine, limits and figures.
     pub async fn status(&self) -> Result<Status> {
-        let answer = self.pool.call(Effect::None, &|link| {
-            Box::pin(async move { link.stub().status(link.request(v1::StatusRequest {})).await })
-        });
-        Ok(answer.await?.into_inner())
+        self.pool.call(Effect::None, &|link| Box::pin(async move { link.status().await })).await
     }
 
     /// The addresses that the client has learned from its cluster, in order. It makes no call.

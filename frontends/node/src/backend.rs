@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use ferrokit_engine::{Direction, KeyRange, KeyspaceId, ScanLimits, Sequence, Stats};
 use ferrokit_proto::v1::{BackupResponse, KeyValue, Range};
-use futures_util::stream::BoxStream;
-use tonic::{Result, async_trait};
+use futures_util::stream::{BoxStream, TryStreamExt, try_unfold};
+use tonic::{Result, Status, async_trait};
 
 use crate::commit::Commit;
 use crate::journal::{Batch, Excerpt};
@@ -84,6 +84,21 @@ pub(crate) trait Backend: Send + Sync {
 
     /// Closes the engine, after all calls have ended.
     async fn close(&self) -> ferrokit_engine::Result<()>;
+}
+
+/// Ends a stream with `refusal` once that completes.
+pub(crate) fn until_refused<T: Send + 'static>(
+    pages: Pages<T>,
+    refusal: impl Future<Output = Status> + Send + 'static,
+) -> Pages<T> {
+    Box::pin(try_unfold((pages, Box::pin(refusal)), |(mut pages, mut refusal)| async move {
+        let page = tokio::select! {
+            biased;
+            status = &mut refusal => return Err(status),
+            page = pages.try_next() => page?,
+        };
+        Ok(page.map(|page| (page, (pages, refusal))))
+    }))
 }
 
 pub(crate) struct Scan {

@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const RESULT_OF_MUTATION: &str = "atomic operation";
 const READS_OF_MUTATIONS: &str = "atomic operations";
 
+#[derive(Default)]
 pub(crate) struct Commit {
     pub(crate) keyspace: KeyspaceId,
     pub(crate) id: Option<TransactionId>,
@@ -86,19 +87,7 @@ impl Commit {
 
     /// One write that has been checked, without an id.
     pub(crate) fn single(keyspace: KeyspaceId, write: Write) -> Self {
-        Self {
-            keyspace,
-            id: None,
-            digest: 0,
-            read_timestamp: None,
-            after_timestamp: None,
-            read_keys: Vec::new(),
-            read_ranges: Vec::new(),
-            writes: vec![write],
-            write_conflicts: Vec::new(),
-            items: 1,
-            bytes: 0,
-        }
+        Self { keyspace, writes: vec![write], items: 1, ..Self::default() }
     }
 
     pub(crate) fn only_removes(&self) -> bool {
@@ -170,6 +159,15 @@ pub(crate) fn reason_of_invalid(error: &Error) -> Reason {
 }
 
 impl Write {
+    /// Stores a value, or removes the key.
+    pub(crate) fn of_key(key: &[u8], value: Option<Bytes>) -> Self {
+        let key = Bytes::copy_from_slice(key);
+        match value {
+            Some(value) => Self::Set(key, value),
+            None => Self::Clear(key),
+        }
+    }
+
     fn check(write: v1::Write, limits: &Limits) -> Result<Self> {
         let v1::Write { operation, key, value, end, stamp_offset } = write;
         let operation = Operation::try_from(operation)

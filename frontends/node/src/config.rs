@@ -179,6 +179,13 @@ impl ClusterConfig {
     }
 }
 
+pub(crate) fn check_replicas(replicas: u32) -> std::result::Result<(), String> {
+    match replicas {
+        1 | 3 | 5 | 7 => Ok(()),
+        _ => Err(format!("replicas is {replicas}, not 1, 3, 5 or 7")),
+    }
+}
+
 fn is_loopback(address: &str) -> bool {
     address.starts_with("localhost:")
         || address.parse::<SocketAddr>().is_ok_and(|it| it.ip().to_canonical().is_loopback())

@@ -10,7 +10,7 @@ use ferrokit_engine::{Error, ErrorKind, Result, block_on};
 use ferrokit_storage::{Host, IoBackend};
 
 use crate::backend::Backend;
-use crate::config::{ClusterConfig, Config};
+use crate::config::{ClusterConfig, Config, check_replicas};
 use crate::drain::Drain;
 use crate::health::HealthService;
 use crate::monitor::Monitor;
@@ -144,12 +144,7 @@ impl Node {
     /// otherwise as [`start`](Self::start).
     pub fn bootstrap(config: &Config, replicas: u32) -> Result<()> {
         config.check()?;
-        if ![1, 3, 5, 7].contains(&replicas) {
-            return Err(Error::invalid(
-                "node",
-                format!("replicas is {replicas}, not 1, 3, 5 or 7"),
-            ));
-        }
+        check_replicas(replicas).map_err(|why| Error::invalid("node", why))?;
         let host = Host::system(IoBackend::Auto)?;
         let standalone = Standalone::open(&host, config)?;
         let timestamp = host.wait(standalone.next_timestamp());
@@ -190,7 +185,7 @@ impl Node {
         let secrets = self.access.prepare(config)?;
         if let Some(membership) = &self.membership {
             let ClusterConfig { tokens, tls, .. } = config.cluster.clone().unwrap_or_default();
-            membership.ranges.replace_security(Security { tokens, tls })?;
+            membership.ranges.cluster().replace_security(Security { tokens, tls })?;
         }
         self.access.replace(secrets);
         Ok(())
@@ -279,12 +274,13 @@ impl Membership {
     }
 
     fn hand_over(&self, time: Duration) {
-        let ranges = self.ranges.clone();
-        _ = block_on(self.pool.0.runtime.spawn(async move { ranges.hand_over(time).await }));
+        let cluster = Arc::clone(self.ranges.cluster());
+        _ = block_on(self.pool.0.runtime.spawn(async move { cluster.drain(time).await }));
     }
 
+    /// The replicas need their runtime to stop.
     fn stop(self) -> Result<()> {
-        let stopped = self.pool.0.run(async move { self.ranges.stop().await });
+        let stopped = self.pool.0.run(async move { self.ranges.cluster().close().await });
         stop_threads(vec![self.pool]);
         stopped
     }

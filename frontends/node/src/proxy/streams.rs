@@ -8,7 +8,7 @@ use futures_util::stream::{StreamExt, TryStreamExt, try_unfold};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Result;
 
-use crate::backend::{Backend, Pages, Scan};
+use crate::backend::{Backend, Pages, Scan, until_refused};
 use crate::drain::Drain;
 
 /// How often a range begins again, if the client has left the timestamp to the node.
@@ -68,13 +68,7 @@ pub(super) fn watch(values: Pages<Option<Bytes>>, drain: Arc<Drain>) -> Pages<Wa
 
 /// Ends an endless stream with a refusal when the node drains.
 pub(super) fn until_drained<T: Send + 'static>(items: Pages<T>, drain: Arc<Drain>) -> Pages<T> {
-    Box::pin(try_unfold((items, drain), |(mut items, drain)| async move {
-        let item = tokio::select! {
-            item = items.try_next() => item?,
-            status = drain.begun() => return Err(status),
-        };
-        Ok(item.map(|item| (item, (items, drain))))
-    }))
+    until_refused(items, async move { drain.begun().await })
 }
 
 /// Limits the streams of one kind.

@@ -25,7 +25,7 @@ use super::span::key_in;
 use super::span_set::SpanSet;
 use super::wire::request::Call;
 use super::wire::{Failure, RangeState, Request};
-use crate::config::Role;
+use crate::config::{Role, check_replicas};
 
 pub(super) type Surveys = BTreeMap<NodeId, Result<Survey, CallError>>;
 
@@ -224,10 +224,8 @@ impl Ranges {
 
     /// Unless it is forced, the controller refuses what would leave a group with fewer replicas.
     pub(crate) async fn order(&self, action: Action, is_forced: bool) -> Result<()> {
-        if let Action::SetReplicas(replicas) = action
-            && ![1, 3, 5, 7].contains(&replicas)
-        {
-            return Err(Reason::Invalid.status(format!("replicas is {replicas}, not 1, 3, 5 or 7")));
+        if let Action::SetReplicas(replicas) = action {
+            check_replicas(replicas).map_err(|why| Reason::Invalid.status(why))?;
         }
         let roles = [Role::Storage, Role::Controller, Role::Coordinator];
         let roles = roles.map(|role| role.name().to_owned()).into();

@@ -13,7 +13,7 @@ use tonic::{Result, Status};
 
 use super::context::Context;
 use super::wire::request::Call;
-use super::wire::{JournalPage, JournalRead, Outcome, Request, Span};
+use super::wire::{JournalPage, JournalRead, Request, Span};
 use crate::journal::{Batch, Entry, Excerpt, not_kept};
 use crate::lock;
 
@@ -70,16 +70,6 @@ impl Context {
         let ranges = lock(&self.routes).spans_over(span).len() as u32;
         let backoff = PAUSE.saturating_mul(2u32.saturating_pow(misses)).min(PAUSE_MAX);
         sleep(backoff.max(PAUSE_PER_RANGE * ranges).min(WIDE_PAUSE_MAX)).await;
-    }
-
-    /// Makes the ranges of a span refuse all cursors up to now.
-    pub(super) async fn cut_journals(&self, span: &Span) -> Outcome<()> {
-        let mut next = span.start.clone();
-        while next < span.end {
-            let answer = self.send(&Request::new(&next, Call::CutJournal(true))).await?;
-            next = answer.range.map_or(span.end.clone(), |range| range.span().end.clone());
-        }
-        Ok(())
     }
 
     /// Also returns the keys of the source that lie in further ranges.

@@ -155,12 +155,7 @@ impl Leader {
             Some(Call::Commit(part) | Call::Prepare(part)) => state.span().covers(part.span()),
             _ => state.span().contains(&job.request.key),
         };
-        if state.frozen_for.is_some() {
-            return Err(Failure::no_leader());
-        }
-        if !has_keys {
-            return Err(Failure::moved(state));
-        }
+        state.check(has_keys)?;
         self.load.note(&job.request.key);
         match &job.request.call {
             Some(Call::Commit(part)) => self.commit(batch, part).await,

@@ -121,7 +121,7 @@ impl Leader {
         loop {
             {
                 let view = lock(&self.view);
-                view.check(view.state.span().contains(key))?;
+                view.state.check(view.state.span().contains(key))?;
                 if read.segment != 0 || !view.locks.hold_up_read(&keys, batch) {
                     return Ok(view.state.clone());
                 }

@@ -58,13 +58,12 @@ mod wire;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
-use ferrokit_cluster::Condition;
+use ferrokit_cluster::{Cluster, Condition};
 use ferrokit_engine::{Direction, KeyRange, KeyspaceId, Sequence, Stats};
 use ferrokit_proto::v1::{BackupResponse, KeyValue, Range, Reason};
-use futures_util::stream::{TryStreamExt, try_unfold};
+use futures_util::stream::try_unfold;
 use tonic::{Result, async_trait};
 
 use self::context::Context;
@@ -73,7 +72,7 @@ use self::span::key_in;
 pub(crate) use self::start::{Bound, Opened};
 use self::wire::request::Call;
 use self::wire::{Part, Request, Span};
-use crate::backend::{Backend, Pages, Scan};
+use crate::backend::{Backend, Pages, Scan, until_refused};
 use crate::commit::{Commit, Write};
 use crate::journal::{Batch, Excerpt, no_journal};
 use crate::lock;
@@ -87,34 +86,14 @@ impl Ranges {
         self.0.cluster.id()
     }
 
-    pub(crate) fn replace_security(
-        &self,
-        security: ferrokit_cluster::Security,
-    ) -> ferrokit_engine::Result<()> {
-        self.0.cluster.replace_security(security)
-    }
-
-    /// Gives the leaders here up to `time` to hand over.
-    pub(crate) async fn hand_over(&self, time: Duration) {
-        self.0.cluster.drain(time).await;
-    }
-
-    /// Stops the replicas. It needs their runtime.
-    pub(crate) async fn stop(&self) -> ferrokit_engine::Result<()> {
-        self.0.cluster.close().await
+    pub(crate) fn cluster(&self) -> &Arc<Cluster> {
+        &self.0.cluster
     }
 
     /// Ends a stream with a refusal when the node retires.
     fn until_retired<T: Send + 'static>(&self, pages: Pages<T>) -> Pages<T> {
-        let start = (pages, Arc::clone(&self.0.cluster));
-        Box::pin(try_unfold(start, |(mut pages, cluster)| async move {
-            let page = tokio::select! {
-                biased;
-                why = cluster.retired() => return Err(Reason::Draining.status(why)),
-                page = pages.try_next() => page?,
-            };
-            Ok(page.map(|page| (page, (pages, cluster))))
-        }))
+        let cluster = Arc::clone(&self.0.cluster);
+        until_refused(pages, async move { Reason::Draining.status(cluster.retired().await) })
     }
 
     /// Later commits could get timestamps below one that the coordinator has not handed out yet.
@@ -243,11 +222,7 @@ impl Backend for Ranges {
     }
 
     async fn write(&self, keyspace: KeyspaceId, key: &[u8], value: Option<Bytes>) -> Result<()> {
-        let key = Bytes::copy_from_slice(key);
-        let write = match value {
-            Some(value) => Write::Set(key, value),
-            None => Write::Clear(key),
-        };
+        let write = Write::of_key(key, value);
         Ok(self.0.commit(Part::single(keyspace, write)?).await.map(drop)?)
     }
 

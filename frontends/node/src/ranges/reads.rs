@@ -25,7 +25,7 @@ use super::span::successor;
 use super::window::Window;
 use super::wire::failure::Kind;
 use super::wire::request::Call;
-use super::wire::{Change, Failure, Outcome, Request, Response, Scan, Span};
+use super::wire::{Change, Failure, Outcome, RangeState, Request, Response, Scan, Span};
 use crate::lock;
 use crate::store::Store;
 
@@ -119,7 +119,7 @@ impl Leader {
         loop {
             let found = {
                 let view = lock(&self.view);
-                view.check(view.state.span().contains(key))?;
+                view.state.check(view.state.span().contains(key))?;
                 if view.locks.hold_up_read(&Keys::One(key), batch) {
                     None
                 } else if let Some(value) = view.window.get(key, at)? {
@@ -151,7 +151,7 @@ impl Leader {
                 } else {
                     span.start == scan.span().start
                 };
-                view.check(has_first_key && !span.is_empty())?;
+                view.state.check(has_first_key && !span.is_empty())?;
                 (span, view.changes)
             };
             let page = read_page(&self.context.store, &self.view, scan, span, batch).await?;
@@ -188,7 +188,7 @@ impl Leader {
         let store = &self.context.store;
         let snapshot = store.report(data::snapshot(&*store.engine).await)?;
         let view = lock(&self.view);
-        view.check(view.state.span().contains(&scan.span().start))?;
+        view.state.check(view.state.span().contains(&scan.span().start))?;
         // A merge may have brought locks since the wait.
         let span = scan.span().within(view.state.span());
         if view.changes != self.replica.changes()
@@ -227,12 +227,12 @@ impl Leader {
     }
 }
 
-impl View {
+impl RangeState {
     pub(super) fn check(&self, has_keys: bool) -> Outcome<()> {
-        if self.state.frozen_for.is_some() {
+        if self.frozen_for.is_some() {
             return Err(Failure::no_leader());
         }
-        if has_keys { Ok(()) } else { Err(Failure::moved(&self.state)) }
+        if has_keys { Ok(()) } else { Err(Failure::moved(self)) }
     }
 }
 

@@ -13,6 +13,7 @@ use super::context::{COORDINATOR, FIRST_RANGE};
 use super::controller::covers_all;
 use super::losses::affected_ranges;
 use super::wire::Failure;
+use super::wire::request::Call;
 
 /// More than the timestamps in the windows that only the lost nodes knew.
 const TIMESTAMP_LEAP: u64 = 1 << 36;
@@ -60,7 +61,8 @@ impl Ranges {
         if self.0.retention.is_on() {
             for group in groups(&surveys).iter().filter(|it| it.id >= FIRST_RANGE) {
                 if has_lost_majority(group) {
-                    self.0.cut_journals(group.range.span()).await?;
+                    // The ranges then refuse all cursors up to now.
+                    self.0.send_across(group.range.span(), &Call::CutJournal(true)).await?;
                 }
             }
         }

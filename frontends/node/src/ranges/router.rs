@@ -14,7 +14,7 @@ use super::routes::Route;
 use super::span::Side;
 use super::wire::failure::Kind;
 use super::wire::request::Call;
-use super::wire::{Failure, Outcome, Request, Response, known_node};
+use super::wire::{Failure, Outcome, Request, Response, Span, known_node};
 use crate::lock;
 
 /// A link finds a silent node much sooner. This is for a node that hangs.
@@ -65,6 +65,16 @@ impl Context {
                 pause = (pause * 2).min(PAUSE_MAX);
             }
         }
+    }
+
+    /// Sends a call to each range with keys of the span, one after another.
+    pub(super) async fn send_across(&self, span: &Span, call: &Call) -> Outcome<()> {
+        let mut next = span.start.clone();
+        while next < span.end {
+            let answer = self.send(&Request::new(&next, call.clone())).await?;
+            next = answer.range.map_or(span.end.clone(), |range| range.span().end.clone());
+        }
+        Ok(())
     }
 
     pub(super) async fn send_to(&self, node: NodeId, request: &Request) -> Outcome {

@@ -100,18 +100,9 @@ impl Context {
     ) -> Outcome<()> {
         let decision =
             Decision { attempt: Bytes::copy_from_slice(attempt), timestamp, ..Decision::default() };
-        let decision = &decision;
-        let resolve_span = |span: Span| async move {
-            let mut next = span.start;
-            // The range may have split since.
-            while next < span.end {
-                let answer =
-                    self.send(&Request::new(&next, Call::Resolve(decision.clone()))).await?;
-                next = answer.range.map_or(span.end.clone(), |range| range.span().end.clone());
-            }
-            Outcome::Ok(())
-        };
-        try_join_all(spans.iter().cloned().map(resolve_span)).await.map(drop)
+        let call = Call::Resolve(decision);
+        // The range of a span may have split since.
+        try_join_all(spans.iter().map(|span| self.send_across(span, &call))).await.map(drop)
     }
 
     /// How long the locks of an attempt are left alone. It outlasts an election.

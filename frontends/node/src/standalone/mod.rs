@@ -52,8 +52,7 @@ impl Standalone {
     /// It blocks while the engine recovers.
     pub(crate) fn open(host: &Host, config: &Config) -> ferrokit_engine::Result<Self> {
         let data = Versioned::open(host, config)?;
-        let window =
-            Window::new(Arc::clone(&data), Arc::clone(&host.env.clock), config.transaction_age);
+        let window = Window::new(Arc::clone(&data), config.transaction_age);
         Ok(Self { data, window, committing: Mutex::default(), released: Notify::new() })
     }
 
@@ -126,8 +125,10 @@ impl Backend for Standalone {
         key: &[u8],
         at: Option<Sequence>,
     ) -> Result<Option<Bytes>> {
-        at.map_or(Ok(()), |timestamp| self.window.check(timestamp))?;
-        self.data.get(keyspace, key, at).await
+        let Some(at) = at else { return self.store().read(&*self.data.mvcc, keyspace, key).await };
+        self.window.check(at)?;
+        // The box keeps the future of a plain read small.
+        Box::pin(self.data.read_at(at, keyspace, key)).await
     }
 
     async fn scan(&self, scan: &Scan) -> Result<(Vec<KeyValue>, Option<KeyRange>)> {
@@ -165,11 +166,7 @@ impl Backend for Standalone {
 
     async fn write(&self, keyspace: KeyspaceId, key: &[u8], value: Option<Bytes>) -> Result<()> {
         if self.data.journal.is_some() {
-            let key = Bytes::copy_from_slice(key);
-            let write = match value {
-                Some(value) => Write::Set(key, value),
-                None => Write::Clear(key),
-            };
+            let write = Write::of_key(key, value);
             return Box::pin(self.data.apply(Commit::single(keyspace, write))).await.map(drop);
         }
         let options = &self.store().write_options;

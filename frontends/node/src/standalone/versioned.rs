@@ -102,7 +102,7 @@ impl Versioned {
             .any(|&(name, limit)| stats.get(name) > Some(limit as u64 / 4 * 3))
     }
 
-    async fn read_at(
+    pub(super) async fn read_at(
         &self,
         at: Sequence,
         keyspace: KeyspaceId,
@@ -148,19 +148,6 @@ impl Versioned {
                 return;
             }
             tokio::task::yield_now().await;
-        }
-    }
-
-    pub(super) async fn get(
-        &self,
-        keyspace: KeyspaceId,
-        key: &[u8],
-        at: Option<Sequence>,
-    ) -> Result<Option<Bytes>> {
-        match at {
-            None => self.store.read(&*self.mvcc, keyspace, key).await,
-            // The box keeps the future of a plain read small.
-            Some(at) => Box::pin(self.read_at(at, keyspace, key)).await,
         }
     }
 

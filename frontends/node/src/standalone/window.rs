@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ferrokit_engine::{Clock, Sequence};
+use ferrokit_engine::Sequence;
 use ferrokit_proto::v1::Reason;
 use tonic::Result;
 
@@ -18,7 +18,6 @@ const SLICES_PER_AGE: u32 = 10;
 
 pub(super) struct Window {
     data: Arc<Versioned>,
-    clock: Arc<dyn Clock>,
     age: Duration,
     /// Locked before `slices`.
     extending: tokio::sync::Mutex<()>,
@@ -32,8 +31,8 @@ struct Slice {
 }
 
 impl Window {
-    pub(super) fn new(data: Arc<Versioned>, clock: Arc<dyn Clock>, age: Duration) -> Self {
-        Self { data, clock, age, extending: Default::default(), slices: Mutex::default() }
+    pub(super) fn new(data: Arc<Versioned>, age: Duration) -> Self {
+        Self { data, age, extending: Default::default(), slices: Mutex::default() }
     }
 
     pub(super) async fn read_timestamp(&self) -> Result<Sequence> {
@@ -60,7 +59,7 @@ impl Window {
             return;
         }
         let is_crowded = self.data.is_crowded();
-        let now = self.clock.monotonic();
+        let now = self.data.store.clock.monotonic();
         let mut slices = lock(&self.slices);
         let old = slices.partition_point(|slice| slice.end + self.age < now);
         let least = if is_crowded { slices.len().div_ceil(2) } else { 0 };
@@ -72,7 +71,7 @@ impl Window {
         let _extending = self.extending.lock().await;
         if !self.is_current() {
             let retained = self.data.retain().await?;
-            let end = self.clock.monotonic() + self.age / SLICES_PER_AGE;
+            let end = self.data.store.clock.monotonic() + self.age / SLICES_PER_AGE;
             lock(&self.slices).push_back(Slice { retained, end });
         }
         Ok(())
@@ -80,6 +79,8 @@ impl Window {
 
     /// Whether the newest slice still hands out timestamps.
     fn is_current(&self) -> bool {
-        lock(&self.slices).back().is_some_and(|newest| self.clock.monotonic() < newest.end)
+        lock(&self.slices)
+            .back()
+            .is_some_and(|newest| self.data.store.clock.monotonic() < newest.end)
     }
 }

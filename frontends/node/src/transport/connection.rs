@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use ferrokit_cluster::Socket;
 use ferrokit_proto::CALLS_PER_CONNECTION;
 use ferrokit_proto::v1::Reason;
 use ferrokit_tls::shown::ShownCertificate;
 use ferrokit_tls::with_advice;
 use http::HeaderValue;
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
@@ -34,10 +34,7 @@ const KEEPALIVE: Duration = Duration::from_secs(60);
 /// How long a draining node waits for an idle client to confirm the end.
 const LINGER: Duration = Duration::from_millis(250);
 
-trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
-
-type Http2 = h2::server::Connection<Box<dyn Io>, Outgoing>;
+type Http2 = h2::server::Connection<Box<dyn Socket>, Outgoing>;
 
 pub(super) struct Connection {
     pub(super) transport: Arc<Transport>,
@@ -150,7 +147,7 @@ impl Connection {
         SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
         let stream = TcpStream::from_std(stream)?;
         let generation = self.transport.access.generation();
-        let io: Box<dyn Io> = match self.transport.access.tls() {
+        let io: Box<dyn Socket> = match self.transport.access.tls() {
             Some(tls) => {
                 let stream = tls.accept(stream).await.map_err(|error| with_advice(&error))?;
                 let chain = stream.get_ref().1.peer_certificates();
