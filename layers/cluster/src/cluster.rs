@@ -12,7 +12,6 @@ use ferrokit_storage::Host;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::async_trait;
 
 use crate::census::CensusState;
 use crate::discovery::{Leads, introduce};
@@ -28,8 +27,8 @@ use crate::wire::map_response::Response;
 use crate::wire::order::Action;
 use crate::wire::{Contacts, Identity, MapResponse, Member, Order, ReplicaId, decode, encode};
 use crate::{
-    CallError, Catalog, Condition, GroupId, Groups, Incoming, Lane, Liveness, METADATA, Machine,
-    MapError, MapLeader, MapSession, Network, NodeId, Security, Space, lock,
+    Application, CallError, Catalog, Condition, GroupId, Groups, Incoming, Lane, Liveness,
+    METADATA, Machine, MapError, Network, NodeId, Security, Space, lock,
 };
 
 const RUNS_KEY: &[u8] = b"runs";
@@ -90,33 +89,6 @@ impl Default for Options {
     fn default() -> Self {
         Self { hints: Vec::new(), election_time: ELECTION_TIME }
     }
-}
-
-/// A program on a cluster.
-#[async_trait]
-pub trait Application: Send + Sync {
-    /// Makes an empty machine, unless there is no room for its [outline](Machine::outline). Without
-    /// one, the replica was there before the node's start. It must not call the cluster.
-    fn admit(
-        &self,
-        group: GroupId,
-        replica: ReplicaId,
-        outline: Option<&Bytes>,
-    ) -> Option<Arc<dyn Machine>>;
-
-    /// Answers a [`call`](Cluster::call).
-    async fn answer(&self, request: Bytes) -> Bytes;
-
-    /// Answers a [`visit`](crate::visit). `None` refuses it.
-    async fn answer_visit(&self, _request: Bytes) -> Option<Bytes> {
-        None
-    }
-
-    /// Begins to lead the metadata or one of the program's maps.
-    fn lead(&self, group: GroupId, session: Arc<MapSession>) -> Arc<dyn MapLeader>;
-
-    /// Whether a leaving node may still have a replica of one of the program's machines.
-    fn has_data_on(&self, catalog: &Catalog, node: NodeId) -> bool;
 }
 
 /// A node's part in a cluster. Its tasks run on the tokio runtime that opens it, and end with that.
@@ -234,7 +206,9 @@ impl Cluster {
             // ignore it.
             let run = (last_run.unwrap_or_default() + 1).max(host.env.clock.now().0);
 
-            let groups = Groups::open(host, &config, store.clone(), Arc::clone(&peers)).await?;
+            let Config { ref directory, log_bytes, .. } = config;
+            let groups =
+                Groups::open(host, store.clone(), Arc::clone(&peers), directory, log_bytes).await?;
             let gossip = Arc::new(Gossip::new(Arc::clone(&peers)));
             let maps = Maps::new(Arc::clone(&groups), Arc::clone(&gossip), &config.maps);
             Ok(Arc::new(Self {
@@ -399,7 +373,7 @@ impl Cluster {
         self.peers.call(node, lane, Service::Application, request, time).await
     }
 
-    /// Sends a request to the program's [leader](MapLeader) of a map, perhaps more than once.
+    /// Sends a request to the program's [leader](crate::MapLeader) of a map, perhaps more than once.
     ///
     /// # Errors
     /// The leader's; `Unavailable` after some seconds.

@@ -39,12 +39,12 @@ pub mod wire;
 
 use ferrokit_primitives::lock;
 
-pub use cluster::{Application, Cluster, Config, Options};
+pub use cluster::{Cluster, Config, Options};
 pub use discovery::is_clone;
 pub use founding::{Founding, found, is_removal, visit};
 pub use gossip::{Condition, Liveness};
 pub use metadata::{
-    CONTROLLER_ROLE, Catalog, METADATA, MapError, MapLeader, MapSession, Placement,
+    Application, CONTROLLER_ROLE, Catalog, METADATA, MapError, MapLeader, MapSession, Placement,
 };
 pub use peers::{
     CallError, ELECTION_TIME, Incoming, Lane, Network, PeerTls, Security, Socket, Tcp,

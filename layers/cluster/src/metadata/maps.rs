@@ -9,6 +9,7 @@ use ferrokit_engine::Result;
 use ferrokit_primitives::compiled_once;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::async_trait;
 
 use super::fetch::next_state;
 use super::machine::MapMachine;
@@ -21,7 +22,7 @@ use crate::store::Store;
 use crate::wire::map_request::Request;
 use crate::wire::map_response::Response;
 use crate::wire::{MapRequest, MapResponse, Members, ReplicaId, decode, encode};
-use crate::{Application, Condition, Deposed, GroupId, Groups, Machine, NodeId, lock};
+use crate::{Condition, Deposed, GroupId, Groups, Machine, NodeId, lock};
 
 /// For how many election times a request looks for a leader. One attempt may take half of that.
 const ASK_ELECTIONS: u32 = 3;
@@ -41,6 +42,33 @@ pub enum MapError {
     /// No leader with a majority was reached. The request may have had its effect.
     #[error("the node cannot reach a majority of the cluster")]
     Unavailable,
+}
+
+/// A program on a cluster.
+#[async_trait]
+pub trait Application: Send + Sync {
+    /// Makes an empty machine, unless there is no room for its [outline](Machine::outline). Without
+    /// one, the replica was there before the node's start. It must not call the cluster.
+    fn admit(
+        &self,
+        group: GroupId,
+        replica: ReplicaId,
+        outline: Option<&Bytes>,
+    ) -> Option<Arc<dyn Machine>>;
+
+    /// Answers a [`call`](crate::Cluster::call).
+    async fn answer(&self, request: Bytes) -> Bytes;
+
+    /// Answers a [`visit`](crate::visit). `None` refuses it.
+    async fn answer_visit(&self, _request: Bytes) -> Option<Bytes> {
+        None
+    }
+
+    /// Begins to lead the metadata or one of the program's maps.
+    fn lead(&self, group: GroupId, session: Arc<MapSession>) -> Arc<dyn MapLeader>;
+
+    /// Whether a leaving node may still have a replica of one of the program's machines.
+    fn has_data_on(&self, catalog: &Catalog, node: NodeId) -> bool;
 }
 
 type Office = (Arc<MapSession>, Arc<dyn MapLeader>);

@@ -31,7 +31,7 @@ use crate::wire::{
     self, LogPoint, LogRecord, Members, PulseAnswer, ReplicaId, ReplicaReport, Survey, Voters,
     decode,
 };
-use crate::{Config, GroupId, METADATA, NodeId, lock};
+use crate::{GroupId, METADATA, NodeId, lock};
 
 const TOMBSTONE_PREFIX: &[u8] = b"tombstone/";
 const LOG_DIRECTORY: &str = "log";
@@ -114,11 +114,11 @@ impl ReplicaReport {
 impl Groups {
     pub(crate) async fn open(
         host: &Host,
-        config: &Config,
         store: Store,
         peers: Arc<Peers>,
+        directory: &str,
+        log_bytes: u64,
     ) -> Result<Arc<Self>> {
-        let Config { ref directory, log_bytes, .. } = *config;
         let mut tombstones = BTreeMap::new();
         for (group, replica) in store.list(TOMBSTONE_PREFIX).await? {
             let group = GroupId::from_be_bytes(group[..].try_into().unwrap_or_default());
