@@ -1,8 +1,10 @@
 //! [`Cause`]: why a module has refused an operation, and [`refusals!`](crate::refusals), which
 //! declares the texts of each cause.
 //!
-//! A [`Refusal`](crate::Refusal) is only a text, also when it comes from another shard. So one
+//! A [`Refusal`] is only a text, also when it comes from another shard. So one
 //! declaration both makes a text and recognizes it, and a change of the wording keeps the cause.
+
+use crate::{Refusal, RefusalKind, Result};
 
 /// Why a module has refused an operation. The function `cause_of` of the module returns it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -116,8 +118,8 @@ macro_rules! refusals {
 impl Cause {
     /// The cause of the first template that fits a refusal. Only `refusals!` calls this.
     #[doc(hidden)]
-    pub fn find(templates: &[(Self, &str)], refusal: &crate::Refusal) -> Option<Self> {
-        let crate::Refusal::Text(text) = refusal else { return None };
+    pub fn find(templates: &[(Self, &str)], refusal: &Refusal) -> Option<Self> {
+        let Refusal::Text(text) = refusal else { return None };
         templates.iter().find(|(_, template)| fits(template, text)).map(|(cause, _)| *cause)
     }
 }
@@ -131,6 +133,21 @@ fn fits(template: &str, text: &str) -> bool {
         return false;
     };
     after_holes.try_fold(middle, |rest, words| Some(rest.split_once(words)?.1)).is_some()
+}
+
+/// Fails with the refusal unless a condition holds.
+#[inline]
+pub fn require(holds: bool, refusal: Refusal) -> Result<()> {
+    if holds { Ok(()) } else { Err(refusal) }
+}
+
+/// Gives `None` in place of the refusal of a key that has another type.
+#[inline]
+pub fn unless_wrong_type<T>(outcome: Result<T>) -> Result<Option<T>> {
+    match outcome {
+        Err(refusal) if refusal.kind() == RefusalKind::WrongType => Ok(None),
+        outcome => outcome.map(Some),
+    }
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@
 //! | to | see |
 //! |---|---|
 //! | declare a command | [`Module`], [`Declaration`], [`Flags`], [`Keys`], [`syntax`] |
-//! | run a command | [`Call`], [`Command`], [`Db`], [`Reply`], [`Refusal`] |
+//! | run a command | [`Call`], [`Command`], [`Db`], [`Reply`], [`replies`], [`Refusal`] |
 //! | define a value type | [`types`] |
 //! | describe its changes for feeds | [`changes`] |
 //! | make a client wait | [`Call::wait_for_keys`], [`Call::wait_for`] |
@@ -36,12 +36,14 @@ mod handler;
 mod job;
 mod keys;
 mod module;
+pub mod replies;
 mod site;
 pub mod store;
 pub mod syntax;
+pub mod text;
 mod wait;
 
-pub use cause::Cause;
+pub use cause::{Cause, require, unless_wrong_type};
 pub use declaration::{Arity, Declaration, FindKeys, IsSecret};
 #[allow(deprecated, reason = "programs may still use them")]
 pub use deprecated::{engine, redis};
@@ -117,11 +119,4 @@ pub mod host {
 /// has worked for a whole turn.
 pub mod pace {
     pub use ferrokit_redis::pace::{before, give_way, note_bytes, note_work, pause};
-}
-
-/// Numbers and patterns in the notation of Redis. A *score* is a floating-point number.
-pub mod text {
-    pub use ferrokit_protocol::integer::{parse_integer, push_integer};
-    pub use ferrokit_protocol::score::{parse_score, push_score};
-    pub use ferrokit_redis::glob::matches as matches_glob;
 }

@@ -92,6 +92,14 @@ impl Module {
         self.setups.push(Box::new(move |store| Box::pin(setup(store))));
     }
 
+    /// Has the store [keep](Store::attach) some state, which handlers and jobs find by its type.
+    pub fn attach(&mut self, state: impl Send + Sync + 'static) {
+        self.setup(async move |store| {
+            store.attach(state);
+            Ok(())
+        });
+    }
+
     /// Adds work that runs on a thread of this name while the store is open.
     pub fn job(&mut self, name: &'static str, body: impl AsyncFnOnce(Job<'_>) + Send + 'static) {
         self.jobs.push((name, Box::new(move |job| Box::pin(body(job)))));
