@@ -1,7 +1,9 @@
 //! The components of temporal values, such as `date.year`. Their names may have any case.
 
+use ferrokit_primitives::calendar::Date;
+
 use crate::functions::expect::invalid;
-use crate::value::temporal::calendar::{self, Civil};
+use crate::value::temporal::calendar;
 use crate::value::temporal::{HOUR, MICROSECOND, MILLISECOND, MINUTE, SECOND, narrow};
 use crate::value::{Duration, Moment, Temporal, TemporalKind};
 use crate::{Result, Value};
@@ -22,10 +24,10 @@ pub(in crate::functions) fn component(temporal: &Temporal, key: &str) -> Result<
 
 /// A component of a day, by its name in lower case.
 pub(super) fn of_date(days: i64, name: &str) -> Option<i64> {
-    let date = Civil::of(days);
+    let date = Date::from_unix_days(days);
     Some(match name {
         "year" => date.year,
-        "quarter" => date.quarter(),
+        "quarter" => calendar::quarter(date),
         "month" => date.month,
         "day" => date.day,
         "weekyear" => calendar::week_year(days),
@@ -33,7 +35,7 @@ pub(super) fn of_date(days: i64, name: &str) -> Option<i64> {
         "weekday" | "dayofweek" => days - calendar::monday(days) + 1,
         "ordinalday" => days - calendar::first_day(date.year, 1) + 1,
         "dayofquarter" | "quarterday" => {
-            days - calendar::first_day_of_quarter(date.year, date.quarter()) + 1
+            days - calendar::first_day_of_quarter(date.year, calendar::quarter(date)) + 1
         }
         _ => return None,
     })

@@ -1,8 +1,9 @@
 //! `duration(...)`, and the duration between two moments.
 
+use ferrokit_primitives::calendar::Date;
+
 use super::{expect_moment, parse};
 use crate::functions::expect::invalid;
-use crate::value::temporal::calendar::Civil;
 use crate::value::temporal::{DAY, HOUR, MICROSECOND, MILLISECOND, MINUTE, SECOND};
 use crate::value::{Duration, Map, Moment, Temporal, TemporalKind};
 use crate::{Graph, Result, Value};
@@ -105,8 +106,8 @@ fn completed(moment: Moment, other: Moment) -> Moment {
 
 fn whole_months(from: Moment, to: Moment) -> Result<i64> {
     let to = Moment::at(to.kind, to.utc_nanos(), from.offset_seconds)?;
-    let start = Civil::of(from.days);
-    let end = Civil::of(to.days);
+    let start = Date::from_unix_days(from.days);
+    let end = Date::from_unix_days(to.days);
     let months = (end.year - start.year) * 12 + end.month - start.month;
     let within_month = (end.day, to.nanos).cmp(&(start.day, from.nanos));
     let is_last_incomplete = within_month == 0.cmp(&months);

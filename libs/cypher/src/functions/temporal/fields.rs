@@ -2,10 +2,12 @@
 
 use std::ops::RangeInclusive;
 
+use ferrokit_primitives::calendar::Date;
+
 use super::components::of_date;
 use super::{expect_moment, parse};
 use crate::functions::expect::{self, invalid};
-use crate::value::temporal::calendar::{self, Civil, YEAR_MAX, first_day, first_monday};
+use crate::value::temporal::calendar::{self, YEAR_MAX, first_day, first_monday};
 use crate::value::temporal::{DAY, HOUR, MICROSECOND, MILLISECOND, MINUTE, SECOND};
 use crate::value::{Map, Moment, TemporalKind};
 use crate::{Result, Value};
@@ -158,8 +160,9 @@ impl<'m> Fields<'m> {
             self.require("quarter", "dayOfQuarter")?;
         }
         let is_by_week = self.has("week") || self.has("dayOfWeek");
-        let inherited = base
-            .map(|days| if is_by_week { calendar::week_year(days) } else { Civil::of(days).year });
+        let inherited = base.map(|days| {
+            if is_by_week { calendar::week_year(days) } else { Date::from_unix_days(days).year }
+        });
         let year = self.take_integer("year", -YEAR_MAX..=YEAR_MAX)?.or(inherited);
         let year = year.ok_or_else(|| invalid("year must be specified"))?;
         if is_by_week {

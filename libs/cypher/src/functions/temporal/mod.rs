@@ -8,8 +8,10 @@ mod parse;
 pub(super) use components::component;
 pub(super) use durations::{Units, between, duration};
 
+use ferrokit_primitives::calendar::Date;
+
 use super::expect::{self, invalid};
-use crate::value::temporal::calendar::{self, Civil, first_day};
+use crate::value::temporal::calendar::{self, first_day};
 use crate::value::temporal::{MILLISECOND, SECOND};
 use crate::value::{Map, Moment, Temporal, TemporalKind};
 use crate::{Graph, Result, Value};
@@ -100,7 +102,7 @@ pub(super) fn truncate(kind: TemporalKind, arguments: &[Value]) -> Result<Value>
 }
 
 fn first_day_of(unit: &str, days: i64) -> Option<i64> {
-    let date = Civil::of(days);
+    let date = Date::from_unix_days(days);
     let of_years = |years: i64| first_day(date.year - date.year.rem_euclid(years), 1);
     Some(match unit.to_ascii_lowercase().as_str() {
         "millennium" => of_years(1_000),
@@ -108,7 +110,7 @@ fn first_day_of(unit: &str, days: i64) -> Option<i64> {
         "decade" => of_years(10),
         "year" => of_years(1),
         "weekyear" => calendar::first_monday(calendar::week_year(days)),
-        "quarter" => calendar::first_day_of_quarter(date.year, date.quarter()),
+        "quarter" => calendar::first_day_of_quarter(date.year, calendar::quarter(date)),
         "month" => first_day(date.year, date.month),
         "week" => calendar::monday(days),
         "day" => days,

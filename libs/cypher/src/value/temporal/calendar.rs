@@ -1,32 +1,11 @@
 //! The proleptic Gregorian calendar, and the weeks of ISO 8601. Days count from 1 January 1970.
 
+use ferrokit_primitives::calendar::Date;
+
 pub(crate) const YEAR_MAX: i64 = 999_999_999;
 
-/// A day as a calendar names it.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Civil {
-    pub(crate) year: i64,
-    pub(crate) month: i64,
-    pub(crate) day: i64,
-}
-
-impl Civil {
-    pub(crate) fn of(days: i64) -> Self {
-        // 400 years have 4,800 months and 146,097 days. The estimate is never too early.
-        let mut months = (days * 4_800).div_euclid(146_097) + 1;
-        while first_day(1970, months + 1) > days {
-            months -= 1;
-        }
-        Self {
-            year: 1970 + months.div_euclid(12),
-            month: months.rem_euclid(12) + 1,
-            day: days - first_day(1970, months + 1) + 1,
-        }
-    }
-
-    pub(crate) fn quarter(self) -> i64 {
-        (self.month + 2) / 3
-    }
+pub(crate) fn quarter(date: Date) -> i64 {
+    (date.month + 2) / 3
 }
 
 /// The first day of a month. Months outside 1 to 12 lie in other years.
@@ -56,7 +35,7 @@ pub(crate) fn first_monday(year: i64) -> i64 {
 
 /// A week belongs to the year of its Thursday.
 pub(crate) fn week_year(days: i64) -> i64 {
-    Civil::of(monday(days) + 3).year
+    Date::from_unix_days(monday(days) + 3).year
 }
 
 #[cfg(test)]
@@ -73,7 +52,7 @@ mod tests {
                 let lengths = [31, 28 + i64::from(is_leap), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
                 for (month, length) in (1..).zip(lengths) {
                     for day in [1, length] {
-                        let date = Civil::of(days + day - 1);
+                        let date = Date::from_unix_days(days + day - 1);
                         assert_eq!((date.year, date.month, date.day), (year, month, day));
                     }
                     days += length;

@@ -3,7 +3,9 @@
 use std::fmt;
 use std::ops::Range;
 
-use super::calendar::{Civil, YEAR_MAX, first_day};
+use ferrokit_primitives::calendar::Date;
+
+use super::calendar::{YEAR_MAX, first_day};
 use super::{
     DAY, Duration, HOUR, MICROSECOND, MILLISECOND, MINUTE, SECOND, TemporalKind, narrow,
     out_of_range,
@@ -76,7 +78,7 @@ impl Moment {
         if duration.months.unsigned_abs() > 25 * YEAR_MAX as u64 {
             return Err(out_of_range());
         }
-        let date = Civil::of(self.days);
+        let date = Date::from_unix_days(self.days);
         let month = date.month + duration.months;
         let days =
             (first_day(date.year, month) + date.day).min(first_day(date.year, month + 1)) - 1;
@@ -99,7 +101,7 @@ impl Moment {
 impl fmt::Display for Moment {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.kind.has_date() {
-            let date = Civil::of(self.days);
+            let date = Date::from_unix_days(self.days);
             match date.year {
                 0..=9999 => write!(out, "{:04}", date.year)?,
                 _ => write!(out, "{:+05}", date.year)?,
