@@ -3,11 +3,13 @@
 //! The tokens of all texts are the rows of one matrix. Only attention takes the texts apart, so a
 //! short text costs little beside a long one.
 
+use std::convert::identity;
+
 use candle_core::{Device, Module, Result, Tensor};
 use candle_nn::ops::softmax_last_dim;
 use candle_nn::{LayerNorm, VarBuilder, layer_norm};
 
-use super::kernels::{AddBias, AddBiasAndGelu};
+use super::kernels::{AddBias, gelu};
 
 pub(super) struct Shape {
     pub(super) layers: usize,
@@ -113,7 +115,7 @@ impl Layer {
         let attended = self.attended.forward(&Tensor::cat(&contexts, 0)?)?;
         let states = self.attended_norm.forward(&(attended + states)?)?;
         let inner = states.matmul(&self.inner.weights)?;
-        inner.inplace_op2(&self.inner.bias, &AddBiasAndGelu)?;
+        inner.inplace_op2(&self.inner.bias, &AddBias(gelu))?;
         self.outer_norm.forward(&(self.outer.forward(&inner)? + states)?)
     }
 
@@ -138,7 +140,7 @@ impl Dense {
 
     fn forward(&self, inputs: &Tensor) -> Result<Tensor> {
         let outputs = inputs.matmul(&self.weights)?;
-        outputs.inplace_op2(&self.bias, &AddBias)?;
+        outputs.inplace_op2(&self.bias, &AddBias(identity))?;
         Ok(outputs)
     }
 }

@@ -5,13 +5,10 @@ use std::f32::consts::FRAC_1_SQRT_2;
 
 use candle_core::{CpuStorage, InplaceOp2, Layout, Result, bail};
 
-/// Adds a vector to each row of a matrix.
-pub(super) struct AddBias;
+/// Adds a vector to each row of a matrix, and applies an activation to the sums.
+pub(super) struct AddBias<A>(pub(super) A);
 
-/// Also applies the activation.
-pub(super) struct AddBiasAndGelu;
-
-impl InplaceOp2 for AddBias {
+impl<A: Fn(f32) -> f32> InplaceOp2 for AddBias<A> {
     fn name(&self) -> &'static str {
         "add-bias"
     }
@@ -23,46 +20,22 @@ impl InplaceOp2 for AddBias {
         bias: &CpuStorage,
         bias_layout: &Layout,
     ) -> Result<()> {
-        add_to_rows((rows, rows_layout), (bias, bias_layout), |sum| sum)
+        let offsets = rows_layout.contiguous_offsets().zip(bias_layout.contiguous_offsets());
+        let (CpuStorage::F32(rows), CpuStorage::F32(bias), Some((in_rows, in_bias))) =
+            (rows, bias, offsets)
+        else {
+            bail!("a bias needs contiguous numbers of single precision")
+        };
+        let bias = &bias[in_bias.0..in_bias.1];
+        for row in rows[in_rows.0..in_rows.1].chunks_exact_mut(bias.len()) {
+            row.iter_mut().zip(bias).for_each(|(number, bias)| *number = self.0(*number + bias));
+        }
+        Ok(())
     }
-}
-
-impl InplaceOp2 for AddBiasAndGelu {
-    fn name(&self) -> &'static str {
-        "add-bias-and-gelu"
-    }
-
-    fn cpu_fwd(
-        &self,
-        rows: &mut CpuStorage,
-        rows_layout: &Layout,
-        bias: &CpuStorage,
-        bias_layout: &Layout,
-    ) -> Result<()> {
-        add_to_rows((rows, rows_layout), (bias, bias_layout), gelu)
-    }
-}
-
-fn add_to_rows(
-    (rows, rows_layout): (&mut CpuStorage, &Layout),
-    (bias, bias_layout): (&CpuStorage, &Layout),
-    activation: impl Fn(f32) -> f32,
-) -> Result<()> {
-    let offsets = rows_layout.contiguous_offsets().zip(bias_layout.contiguous_offsets());
-    let (CpuStorage::F32(rows), CpuStorage::F32(bias), Some((in_rows, in_bias))) =
-        (rows, bias, offsets)
-    else {
-        bail!("a bias needs contiguous numbers of single precision")
-    };
-    let bias = &bias[in_bias.0..in_bias.1];
-    for row in rows[in_rows.0..in_rows.1].chunks_exact_mut(bias.len()) {
-        row.iter_mut().zip(bias).for_each(|(number, bias)| *number = activation(*number + bias));
-    }
-    Ok(())
 }
 
 #[inline]
-fn gelu(x: f32) -> f32 {
+pub(super) fn gelu(x: f32) -> f32 {
     0.5 * (x + x.abs() * erf_of_positive(x.abs() * FRAC_1_SQRT_2))
 }
 
