@@ -43,11 +43,7 @@ pub fn module() -> Module {
     commands::declare(&mut module);
 
     let graphs = Arc::new(Graphs::default());
-    let attached = Arc::clone(&graphs);
-    module.setup(async move |store| {
-        store.attach(attached);
-        Ok(())
-    });
+    module.attach(Arc::clone(&graphs));
     module.configure = Some(Box::new(move |parameter| graphs.configure(parameter)));
     module.report = Some(|store| Graphs::of(store).map(Graphs::report).unwrap_or_default());
     module

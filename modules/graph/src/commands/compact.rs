@@ -3,6 +3,7 @@
 use ferrokit_cypher::graph::Entity;
 use ferrokit_cypher::value::{Edge, Map, NodeId, Path, Temporal, TemporalKind};
 use ferrokit_cypher::{Graph, Result, Value};
+use ferrokit_module::replies;
 
 use super::output::Output;
 
@@ -128,10 +129,7 @@ fn map(out: &mut Output<'_>, graph: &mut dyn Graph, map: &Map) -> Result<()> {
 fn vector(out: &mut Output<'_>, graph: &mut dyn Graph, vector: &[f32]) -> Result<()> {
     out.reply.array(vector.len());
     for &component in vector {
-        match component.is_nan() {
-            true => out.reply.printed_double("nan"),
-            false => out.reply.score(component.into()),
-        }
+        replies::double(out.reply, component.into());
         out.count(graph)?;
     }
     Ok(())

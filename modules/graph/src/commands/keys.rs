@@ -1,7 +1,9 @@
 //! The commands on whole graphs, and on their constraints.
 
 use ferrokit_cypher::schema::EntityKind;
+use ferrokit_module::replies::strings;
 use ferrokit_module::{Access, Call, Command, Outcome, Reach, Refusal, Reply, Result};
+use ferrokit_primitives::Fields;
 
 use crate::queries;
 use crate::storage::{self, ConstraintKind, ConstraintName, GraphType};
@@ -53,8 +55,7 @@ pub(super) async fn list(call: &mut Call<'_>) -> Outcome {
         }
         call.reply.bulk(&answer);
     } else {
-        call.reply.array(keys.len());
-        keys.iter().for_each(|key| call.reply.bulk(key));
+        strings(call.reply, &keys);
     }
     Ok(())
 }
@@ -62,16 +63,13 @@ pub(super) async fn list(call: &mut Call<'_>) -> Outcome {
 /// In the answer of a shard, each key follows its length.
 fn gather(answers: &[Vec<u8>], reply: &mut Reply) -> Outcome {
     let mut keys = Vec::new();
-    for mut answer in answers.iter().map(Vec::as_slice) {
+    for mut answer in answers.iter().map(|answer| Fields(answer)) {
         while !answer.is_empty() {
-            let (len, rest) = answer.split_first_chunk().ok_or(DAMAGED_ANSWER)?;
-            answer = rest;
-            keys.push(answer.split_off(..u32::from_le_bytes(*len) as usize).ok_or(DAMAGED_ANSWER)?);
+            keys.push(answer.string().ok_or(DAMAGED_ANSWER)?);
         }
     }
     keys.sort_unstable();
-    reply.array(keys.len());
-    keys.iter().for_each(|key| reply.bulk(key));
+    strings(reply, &keys);
     Ok(())
 }
 

@@ -3,7 +3,6 @@
 mod compact;
 mod config;
 mod keys;
-mod numbers;
 mod output;
 mod plain;
 mod query;

@@ -2,8 +2,7 @@
 
 use ferrokit_cypher::{Error, ErrorKind, Graph, Result};
 use ferrokit_module::Reply;
-
-use super::numbers::push_float;
+use ferrokit_module::text::push_float;
 
 const FLOAT_DIGITS: usize = 15;
 /// The reply may grow by so much before it is counted.

@@ -7,8 +7,8 @@ use ferrokit_cypher::schema::NameKind;
 use ferrokit_cypher::value::{Edge, NodeId, Point};
 use ferrokit_cypher::{Graph, Result, Value};
 use ferrokit_module::Reply;
+use ferrokit_module::text::push_fixed;
 
-use super::numbers::push_fixed;
 use super::output::Output;
 
 pub(super) fn write(out: &mut Output<'_>, graph: &mut dyn Graph, value: &Value) -> Result<()> {

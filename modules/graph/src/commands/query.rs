@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ferrokit_cypher::{Error, ErrorKind, Graph, Statistics};
 use ferrokit_module::text::{parse_integer, push_integer};
-use ferrokit_module::{Call, Command, Outcome, Refusal, Reply, Result, shown};
+use ferrokit_module::{Call, Command, Outcome, Refusal, Reply, Result, replies, shown};
 
 use super::output::Output;
 use super::{compact, plain, slow_log};
@@ -72,8 +72,8 @@ async fn run(call: &mut Call<'_>, mode: Mode, wanted: Wanted) -> Outcome {
         }
         match wanted {
             Wanted::Rows => write_rows(call.reply, graph, ready, &options)?,
-            Wanted::Plan => write_lines(call.reply, &ready.explain(graph)?),
-            Wanted::Profile => write_lines(call.reply, &ready.profile(graph)?),
+            Wanted::Plan => replies::strings(call.reply, &ready.explain(graph)?),
+            Wanted::Profile => replies::strings(call.reply, &ready.profile(graph)?),
         }
         summary.statistics = graph.statistics();
         summary.was_cached = ready.was_cached;
@@ -118,11 +118,6 @@ impl Options {
         }
         Ok(options)
     }
-}
-
-fn write_lines(reply: &mut Reply, lines: &[String]) {
-    reply.array(lines.len());
-    lines.iter().for_each(|line| reply.bulk(line.as_bytes()));
 }
 
 /// Runs the query, and writes all of the reply but the statistics.

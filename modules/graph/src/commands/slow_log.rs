@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use ferrokit_module::text::push_float;
 use ferrokit_module::{Access, Call, Outcome, Refusal};
 
-use super::numbers::push_float;
 use crate::queries::{Graphs, SlowQuery, require_graph};
 
 const SLOW: Duration = Duration::from_millis(10);

@@ -7,9 +7,8 @@ use std::sync::{Arc, Mutex};
 
 use ferrokit_cypher::syntax::Checked;
 use ferrokit_cypher::{Graph, Plan, Result};
+use ferrokit_primitives::lock;
 use foldhash::HashMap;
-
-use super::locked;
 
 const BYTES_MAX: usize = 64 << 20;
 /// A longer query has its data in its text, and will hardly come again.
@@ -48,7 +47,7 @@ impl Cache {
         if text.len() > ENTRY_BYTES_MAX {
             return None;
         }
-        let mut contents = locked(&self.0);
+        let mut contents = lock(&self.0);
         let entry = contents.entries.get_mut(text)?;
         entry.is_used = true;
         Some(Arc::clone(&entry.prepared))
@@ -63,7 +62,7 @@ impl Cache {
     ) -> Arc<Prepared> {
         let prepared = Arc::new(Prepared { checked, bytes, plans: Mutex::default() });
         let bytes = bytes * (1 + PLANS_MAX);
-        let mut contents = locked(&self.0);
+        let mut contents = lock(&self.0);
         if count_max == 0 || bytes > ENTRY_BYTES_MAX || contents.entries.contains_key(text) {
             return prepared;
         }
@@ -77,12 +76,12 @@ impl Cache {
     }
 
     pub(super) fn trim(&self, count_max: usize) {
-        locked(&self.0).trim(count_max, BYTES_MAX);
+        lock(&self.0).trim(count_max, BYTES_MAX);
     }
 
     /// The number of queries, and about their memory.
     pub(super) fn size(&self) -> (usize, usize) {
-        let contents = locked(&self.0);
+        let contents = lock(&self.0);
         (contents.entries.len(), contents.bytes)
     }
 }
@@ -106,7 +105,7 @@ impl Contents {
 impl Prepared {
     pub(super) fn plan_for(&self, graph: &mut dyn Graph) -> Result<Arc<Plan>> {
         // The lock is released before a look at the graph, which may wait.
-        let known = |index: usize| locked(&self.plans).get(index).cloned();
+        let known = |index: usize| lock(&self.plans).get(index).cloned();
         for plan in (0..PLANS_MAX).map_while(known) {
             if plan.fits(graph)? {
                 return Ok(plan);
@@ -116,7 +115,7 @@ impl Prepared {
         if plan.extra_bytes() > self.bytes {
             return Ok(plan);
         }
-        let mut plans = locked(&self.plans);
+        let mut plans = lock(&self.plans);
         plans.insert(0, Arc::clone(&plan));
         plans.truncate(PLANS_MAX);
         Ok(plan)

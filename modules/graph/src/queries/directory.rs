@@ -7,18 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use ferrokit_module::failure::{ErrorKind, skipping_damage, unless_damaged};
+use ferrokit_module::failure::{ErrorKind, unless_damaged};
 use ferrokit_module::follow::Follower;
-use ferrokit_module::store::{ClientId, Entry, KeyspaceId, Store, SweepCursor, Tally};
+use ferrokit_module::store::{ClientId, KeyspaceId, Store, SweepCursor, Tally, sweep_type};
 use ferrokit_module::types::{KeyType, ValueType};
 use ferrokit_module::{Db, Refusal, Result};
+use ferrokit_primitives::lock;
 use foldhash::HashMap;
 
-use super::{Graphs, locked};
+use super::Graphs;
 use crate::storage::GraphType;
 
 const GRAPH: KeyType = KeyType::Module(GraphType::NAME);
-const SWEPT_AT_ONCE: usize = 256;
 /// Writers empty the followers now and then, so no thread is needed for that.
 const WRITES_PER_CATCH_UP: u64 = 1024;
 /// Only a listing removes candidates. Without one, they are given up after so many new ones.
@@ -77,13 +77,13 @@ pub async fn list(db: &mut Db<'_>) -> Result<Vec<Box<[u8]>>> {
 impl Directory {
     pub(super) fn note_write(&self) {
         if self.writes.fetch_add(1, Relaxed).is_multiple_of(WRITES_PER_CATCH_UP) {
-            locked(&self.databases).catch_up();
+            lock(&self.databases).catch_up();
         }
     }
 
     /// Also returns their round. `None` if the keys cannot be followed.
     async fn candidates(&self, store: &Store, database: KeyspaceId) -> Result<Option<(Keys, u64)>> {
-        if let Some(known) = locked(&self.databases).listed(database) {
+        if let Some(known) = lock(&self.databases).listed(database) {
             return Ok(Some(known));
         }
         let follower = match store.follow_type(database, GraphType::NAME) {
@@ -94,14 +94,14 @@ impl Directory {
         };
         let mut tally = Tally::default();
         let swept = sweep(&mut store.db(database, ClientId::default(), &mut tally)).await?;
-        let mut databases = locked(&self.databases);
+        let mut databases = lock(&self.databases);
         let keys = swept.into_iter().map(|key| (key, databases.round + 1)).collect();
         databases.candidates.insert(database, Candidates { follower, keys, count_max: usize::MAX });
         Ok(databases.listed(database))
     }
 
     fn remove(&self, database: KeyspaceId, key: &[u8], round: u64) {
-        if let Some(candidates) = locked(&self.databases).candidates.get_mut(&database)
+        if let Some(candidates) = lock(&self.databases).candidates.get_mut(&database)
             && candidates.keys.get(key).is_some_and(|&named| named <= round)
         {
             candidates.keys.remove(key);
@@ -130,15 +130,10 @@ impl Databases {
 
 async fn sweep(db: &mut Db<'_>) -> Result<Keys> {
     let mut keys = Keys::new();
-    let mut visit = |key: &[u8], entry: Entry<'_>| {
-        if KeyType::of(entry.value) == GRAPH {
-            keys.insert(key.into());
-        }
-    };
+    let mut keep = |key: &[u8]| _ = keys.insert(key.into());
     let mut next = Some(SweepCursor::start());
     while let Some(cursor) = next {
-        next = skipping_damage(db.sweep(&cursor, SWEPT_AT_ONCE, &mut visit)).await.0?.next;
-        db.store().pause().await;
+        next = sweep_type(db, GraphType::NAME, &cursor, &mut keep).await?;
     }
     Ok(keys)
 }

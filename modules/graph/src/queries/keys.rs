@@ -1,6 +1,6 @@
 //! The operations on a graph that are no queries.
 
-use ferrokit_module::{Db, RefusalKind, Result};
+use ferrokit_module::{Db, Result, unless_wrong_type};
 
 use super::Graphs;
 use super::execution::{IfAbsent, Target, on_key};
@@ -14,11 +14,8 @@ const CONSTRAINT_EVENT: &str = "graph.constraint";
 /// # Errors
 /// The key holds no graph; the engine's errors.
 pub async fn delete(db: &mut Db<'_>, key: &[u8]) -> Result<()> {
-    match db.write_value::<GraphType>(key).await {
-        Ok(writer) if writer.exists() => writer.delete("graph.delete").await?,
-        Err(refusal) if refusal.kind() != RefusalKind::WrongType => return Err(refusal),
-        _ => return Err(NO_GRAPH),
-    }
+    let writer = unless_wrong_type(db.write_value::<GraphType>(key).await)?;
+    writer.filter(|it| it.exists()).ok_or(NO_GRAPH)?.delete("graph.delete").await?;
     Graphs::of(db.store())?.slow_log.forget(db.keyspace(), key);
     Ok(())
 }

@@ -27,6 +27,8 @@ pub(crate) use self::slow_log::SlowQuery;
 use crate::storage::Schemas;
 
 /// What the module keeps in memory for one store.
+///
+/// A query never waits while it holds one of these locks, and takes no second one.
 #[derive(Default)]
 pub(crate) struct Graphs {
     pub(crate) settings: settings::Settings,
@@ -51,9 +53,4 @@ impl Graphs {
         let (count, bytes) = self.cache.size();
         vec![("graph_cached_queries", count as u64), ("graph_cached_bytes", bytes as u64)]
     }
-}
-
-/// A query never waits while it holds one of these locks, and takes no second one.
-fn locked<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }

@@ -6,8 +6,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use ferrokit_module::store::KeyspaceId;
-
-use super::locked;
+use ferrokit_primitives::lock;
 
 const QUERIES_PER_GRAPH: usize = 10;
 const GRAPHS_MAX: usize = 256;
@@ -32,7 +31,7 @@ impl SlowLog {
     /// Of the runs of one text, only the slowest stays.
     pub(crate) fn add(&self, database: KeyspaceId, key: &[u8], query: SlowQuery) {
         let hash = self.hasher.hash_one((database, key));
-        let mut graphs = locked(&self.graphs);
+        let mut graphs = lock(&self.graphs);
         let place = graphs.iter().position(|(it, _)| *it == hash);
         let (_, mut queries) = place.and_then(|place| graphs.remove(place)).unwrap_or_default();
         match queries.iter_mut().find(|it| it.text == query.text && it.command == query.command) {
@@ -53,14 +52,14 @@ impl SlowLog {
     /// The slowest is the last.
     pub(crate) fn queries(&self, database: KeyspaceId, key: &[u8]) -> Vec<SlowQuery> {
         let hash = self.hasher.hash_one((database, key));
-        let graphs = locked(&self.graphs);
+        let graphs = lock(&self.graphs);
         let found = graphs.iter().find(|(it, _)| *it == hash);
         found.map(|(_, queries)| queries.clone()).unwrap_or_default()
     }
 
     pub(crate) fn forget(&self, database: KeyspaceId, key: &[u8]) {
         let hash = self.hasher.hash_one((database, key));
-        locked(&self.graphs).retain(|(it, _)| *it != hash);
+        lock(&self.graphs).retain(|(it, _)| *it != hash);
     }
 }
 

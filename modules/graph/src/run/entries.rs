@@ -179,6 +179,16 @@ impl<'q, 'c> Entries<'q, 'c> {
         self.tree_visit(rank..usize::MAX, visit)
     }
 
+    /// The key with a rank, or nothing.
+    pub(crate) fn tree_key_at(&mut self, rank: usize) -> Result<Vec<u8>> {
+        let mut found = Vec::new();
+        self.tree_visit(rank..rank + 1, &mut |key, _| {
+            found.extend_from_slice(key);
+            ControlFlow::Break(())
+        })?;
+        Ok(found)
+    }
+
     /// The ranks of the tree's keys that begin with `prefix`.
     pub(crate) fn tree_ranks_of(&mut self, prefix: &[u8]) -> Result<Range<usize>> {
         let start = self.tree_rank(prefix)?;

@@ -41,16 +41,6 @@ pub(super) fn numbers_in(value: &[u8]) -> impl ExactSizeIterator<Item = u32> {
     value.as_chunks().0.iter().copied().map(u32::from_le_bytes)
 }
 
-/// The key with a rank, or nothing.
-pub(super) fn key_at(entries: &mut Entries<'_, '_>, rank: usize) -> Result<Vec<u8>> {
-    let mut found = Vec::new();
-    entries.tree_visit(rank..rank + 1, &mut |key, _| {
-        found.extend_from_slice(key);
-        ControlFlow::Break(())
-    })?;
-    Ok(found)
-}
-
 /// Visits entries of the tree, and notes the work.
 pub(super) fn visit(
     entries: &mut Entries<'_, '_>,

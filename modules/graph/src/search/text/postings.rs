@@ -106,7 +106,7 @@ impl TextIndex {
             Some(word) => entries.tree_ranks_of(&self.postings_key(word))?.end,
             None => entries.tree_rank(&first)?,
         };
-        let key = keys::key_at(entries, rank)?;
+        let key = entries.tree_key_at(rank)?;
         if !key.starts_with(&first) {
             return Ok(None);
         }

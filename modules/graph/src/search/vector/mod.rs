@@ -181,7 +181,7 @@ impl VectorIndex {
     fn entry(&self, entries: &mut Entries<'_, '_>, cache: &mut Cache) -> Result<Option<Entry>> {
         let members = keys::members(self.number);
         let rank = entries.tree_rank(&members)?;
-        let key = keys::key_at(entries, rank)?;
+        let key = entries.tree_key_at(rank)?;
         let Some([depth, id @ ..]) = key.strip_prefix(&members[..]) else { return Ok(None) };
         let level = MAX_LEVEL.checked_sub(usize::from(*depth)).ok_or_else(damaged)?;
         Ok(Some(Entry { node: cache.point(entries, keys::id_in(id)?)?, level }))

@@ -191,13 +191,9 @@ impl StoredGraph<'_, '_> {
             return Ok(1.0);
         }
         let mut shares = 0.0;
-        let mut key = Vec::new();
         for sample in 0..SAMPLES {
             let rank = ranks.start + ranks.len() * (2 * sample + 1) / (2 * SAMPLES);
-            self.entries.tree_visit(rank..rank + 1, &mut |found, _| {
-                found.clone_into(&mut key);
-                ControlFlow::Break(())
-            })?;
+            let key = self.entries.tree_key_at(rank)?;
             let (value, _) = index_keys::split(&key).ok_or_else(damaged)?;
             shares += 1.0 / self.entries.tree_ranks_of(value)?.len() as f64;
         }

@@ -1,18 +1,23 @@
-//! The stored graph as Cypher sees it.
+//! The stored graph as Cypher sees it. Every id that it gives out is below its limit.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_cypher::graph::{Cursor, Entity, Hop, Host};
+use ferrokit_cypher::graph::{Cursor, Entity, Hop, Host, Side};
 use ferrokit_cypher::schema::{
     EntityKind, IndexKind, IndexName, NameKind, RangeIndex, Seek, Signature,
 };
 use ferrokit_cypher::value::{Edge, EdgeId, Map, NodeId, Token};
 use ferrokit_cypher::{Graph, Result, Statistics, Value};
 
-use super::{Properties, StoredGraph, kind_and_id};
+use super::reading::edges_of_block;
+use super::{LISTED_MAX, Properties, StoredGraph, kind_and_id, set_of};
 use crate::run::damaged;
 use crate::storage::format::index_keys;
+use crate::storage::records::EDGES_PER_BLOCK;
+
+/// A scan rarely returns to a block, so it keeps only what the processor's caches hold.
+const SCANNED_BYTES_MAX: usize = 256 << 10;
 
 impl Host for StoredGraph<'_, '_> {
     #[inline]
@@ -63,7 +68,15 @@ impl Graph for StoredGraph<'_, '_> {
     }
 
     fn exists(&mut self, entity: Entity) -> Result<bool> {
-        self.is_alive(entity)
+        let (kind, id) = kind_and_id(entity);
+        let counts = &self.state.counts[kind as usize];
+        if id >= counts.id_limit || counts.total == counts.id_limit {
+            return Ok(id < counts.id_limit);
+        }
+        match kind {
+            EntityKind::Node => self.sets.contains(&mut self.entries, set_of(kind, None), id),
+            EntityKind::Edge => Ok(!self.is_deleted(entity) && !self.record(entity)?.is_empty()),
+        }
     }
 
     #[inline]
@@ -72,7 +85,14 @@ impl Graph for StoredGraph<'_, '_> {
     }
 
     fn has_label(&mut self, node: NodeId, label: Token) -> Result<bool> {
-        self.is_labelled(node, label)
+        if self.is_deleted(Entity::Node(node)) {
+            return Ok(self.labels_of(Entity::Node(node))?.contains(&label));
+        }
+        let counts = &self.state.counts[EntityKind::Node as usize];
+        if counts.by_token.get(label.0 as usize) == Some(&counts.total) {
+            return Ok(true);
+        }
+        self.sets.contains(&mut self.entries, set_of(EntityKind::Node, Some(label)), node.0)
     }
 
     fn labels(&mut self, node: NodeId) -> Result<Vec<Token>> {
@@ -98,7 +118,13 @@ impl Graph for StoredGraph<'_, '_> {
         cursor: &mut Cursor,
         out: &mut Vec<NodeId>,
     ) -> Result<()> {
-        self.list_nodes(label, cursor, out)
+        let start = out.len();
+        let set = set_of(EntityKind::Node, label);
+        self.sets.list(&mut self.entries, set, cursor, LISTED_MAX, |id| out.push(NodeId(id)))?;
+        if out[start..].last().is_some_and(|last| last.0 >= self.id_limit(EntityKind::Node)) {
+            return Err(damaged());
+        }
+        self.work(1 + (out.len() - start) / 8)
     }
 
     fn scan_edges(
@@ -107,15 +133,43 @@ impl Graph for StoredGraph<'_, '_> {
         cursor: &mut Cursor,
         out: &mut Vec<Edge>,
     ) -> Result<()> {
-        self.list_edges(kind, cursor, out)
+        let records = &mut self.kinds[EntityKind::Edge as usize].records;
+        records.cache.shrink_to(&mut self.entries, SCANNED_BYTES_MAX)?;
+        let set = set_of(EntityKind::Edge, kind);
+        for _ in 0..LISTED_MAX / EDGES_PER_BLOCK as usize {
+            let Some(block) = self.sets.next(&mut self.entries, set, cursor)? else { break };
+            for id in edges_of_block(block) {
+                out.extend(self.edge(id)?.filter(|edge| kind.is_none_or(|kind| edge.kind == kind)));
+            }
+        }
+        self.work(LISTED_MAX / 4)
     }
 
     fn expand(&mut self, hop: Hop, cursor: &mut Cursor, out: &mut Vec<Edge>) -> Result<()> {
-        self.list_hop(hop, cursor, out)
+        let start = out.len();
+        let edge_of = move |[kind, neighbour, id]: [u32; 3]| {
+            let edge =
+                Edge { id: EdgeId(id), kind: Token(kind), source: hop.node, target: hop.node };
+            match hop.side {
+                Side::Outgoing => Edge { target: NodeId(neighbour), ..edge },
+                Side::Incoming => Edge { source: NodeId(neighbour), ..edge },
+            }
+        };
+        self.adjacency.list(&mut self.entries, hop, cursor, &mut |&run, indexes| {
+            out.extend(indexes.map(move |index| edge_of(run.fields(index))));
+        })?;
+        self.check_edges(&out[start..])
     }
 
     fn degree(&mut self, hop: Hop) -> Result<u64> {
-        self.count_hop(hop)
+        let mut cursor = Cursor::default();
+        let mut count = 0;
+        while !cursor.is_done {
+            self.adjacency.list(&mut self.entries, hop, &mut cursor, &mut |_, indexes| {
+                count += indexes.len()
+            })?;
+        }
+        Ok(count as u64)
     }
 
     fn is_exact(&self, seek: &Seek) -> bool {
