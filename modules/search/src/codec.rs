@@ -33,8 +33,7 @@ impl Encoder {
     }
 
     pub(crate) fn bytes(&mut self, bytes: impl AsRef<[u8]>) {
-        self.count(bytes.as_ref().len());
-        self.0.extend_from_slice(bytes.as_ref());
+        leb128::push_bytes(&mut self.0, bytes.as_ref());
     }
 
     pub(crate) fn list<I>(&mut self, items: I, mut write: impl FnMut(&mut Self, I::Item))
@@ -77,8 +76,7 @@ impl<'a> Decoder<'a> {
     }
 
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8]> {
-        let len: usize = self.count()?;
-        self.0.split_off(..len).ok_or(DAMAGED)
+        leb128::take_bytes(&mut self.0).ok_or(DAMAGED)
     }
 
     pub(crate) fn vec(&mut self) -> Result<Vec<u8>> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferrokit_fulltext::Task;
-use ferrokit_module::env::Clock;
+use ferrokit_module::env::{Clock, Env};
 use ferrokit_module::{Refusal, Result, pace};
 use ferrokit_primitives::pace::Pacer;
 
@@ -26,6 +26,11 @@ impl Pace {
     pub(crate) fn new(clock: &Arc<dyn Clock>, timeout: Duration) -> Self {
         let deadline = (!timeout.is_zero()).then(|| clock.monotonic().saturating_add(timeout));
         Self { clock: Arc::clone(clock), deadline, pacer: Pacer::default(), has_timed_out: false }
+    }
+
+    /// For work without a deadline, such as that on rows that are at hand.
+    pub(crate) fn unhurried(env: &Env) -> Self {
+        Self::new(&env.clock, Duration::ZERO)
     }
 
     pub(crate) fn has_timed_out(&self) -> bool {

@@ -6,6 +6,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use ferrokit_module::Result;
+use ferrokit_module::text::push_float;
 
 use crate::codec::{Decoder, Encoder};
 use crate::refusals::DAMAGED;
@@ -196,18 +197,9 @@ pub(crate) fn format_number(number: f64) -> String {
     if number.fract() == 0.0 && number.abs() < i64::MAX as f64 {
         return (number as i64).to_string();
     }
-    let trimmed = |digits: &str| match digits.contains('.') {
-        true => digits.trim_end_matches('0').trim_end_matches('.').to_owned(),
-        false => digits.to_owned(),
-    };
-    let last_digit = SIGNIFICANT_DIGITS - 1;
-    let scientific = format!("{number:.last_digit$e}");
-    let (digits, exponent) = scientific.split_once('e').unwrap_or_default();
-    let exponent: isize = exponent.parse().unwrap_or_default();
-    match last_digit.checked_add_signed(-exponent).filter(|_| exponent >= -4) {
-        Some(decimals) => trimmed(&format!("{number:.decimals$}")),
-        None => format!("{}e{exponent:+03}", trimmed(digits)),
-    }
+    let mut text = String::new();
+    push_float(&mut text, number, SIGNIFICANT_DIGITS);
+    text
 }
 
 /// The name of a property, which many rows share.

@@ -1,11 +1,12 @@
 //! [`Cursors`]: the aggregations whose clients read them in batches.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use ferrokit_module::Result;
 use ferrokit_module::env::Env;
+use ferrokit_primitives::lock;
 
 use super::{CursorOptions, Rows};
 use crate::refusals::{self, NO_SUCH_CURSOR};
@@ -79,7 +80,7 @@ impl Cursors {
 
     fn unexpired(&self) -> MutexGuard<'_, HashMap<u64, Kept>> {
         let now = self.env.clock.monotonic();
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = lock(&self.kept);
         kept.retain(|_, it| it.expires_at > now);
         kept
     }

@@ -161,20 +161,15 @@ impl Prepared {
             let mut out = Encoder::default();
             out.flag(rows.has_timed_out);
             out.list(&rows.prefixes, Encoder::bytes);
-            rows.pipeline.encode(&mut out, &mut self.unhurried()).await?;
+            rows.pipeline.encode(&mut out, &mut Pace::unhurried(&self.env)).await?;
             parts.push(out.0);
         }
         Ok(parts)
     }
 
-    /// For work on rows that are at hand.
-    fn unhurried(&self) -> Pace {
-        Pace::new(&self.env.clock, Duration::ZERO)
-    }
-
     pub(crate) async fn merge(&self, parts: &[Vec<u8>]) -> Result<Rows> {
         let mut rows = self.rows(self.pipeline()?, Vec::new());
-        let pace = &mut self.unhurried();
+        let pace = &mut Pace::unhurried(&self.env);
         let mut inputs = Vec::new();
         for part in parts {
             let mut input = Decoder(part);

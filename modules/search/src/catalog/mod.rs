@@ -6,11 +6,12 @@ mod view;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use ferrokit_module::follow::Follower;
 use ferrokit_module::store::{ClientId, KeptLog, KeyspaceId, Records, Store, Tally};
 use ferrokit_module::{Db, Refusal, Result, Site};
+use ferrokit_primitives::lock;
 use ferrokit_spill::Budget;
 
 pub(crate) use self::import::import;
@@ -207,35 +208,31 @@ impl Catalog {
     ) -> Result<()> {
         let follower = is_new.then(|| follow(store, record)).transpose()?;
         let fields = record.schema.fields().len();
-        self.announcements().push(Announcement { id: record.id, fields, follower, skips_scan });
+        lock(&self.announced).push(Announcement { id: record.id, fields, follower, skips_scan });
         // If the transaction fails, the job must withdraw it.
         store.wake_jobs();
         Ok(())
     }
 
     pub(crate) fn has_announcements(&self) -> bool {
-        !self.announcements().is_empty()
+        !lock(&self.announced).is_empty()
     }
 
     /// Call it after renewing the listing, while no transaction can change the records.
     pub(crate) fn withdraw_announcements(&self) {
-        self.announcements().clear();
+        lock(&self.announced).clear();
     }
 
     /// Joins those that lead up to a record.
     fn take_announcement(&self, record: &Record) -> Option<Announcement> {
         let fields = record.schema.fields().len();
-        let mut announced = self.announcements();
+        let mut announced = lock(&self.announced);
         let taken = announced.extract_if(.., |it| it.id == record.id && it.fields <= fields);
         let join = |first: Announcement, later: Announcement| Announcement {
             skips_scan: first.skips_scan && later.skips_scan,
             ..first
         };
         taken.reduce(join)
-    }
-
-    fn announcements(&self) -> MutexGuard<'_, Vec<Announcement>> {
-        self.announced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,7 +7,7 @@ use ferrokit_module::env::Env;
 use ferrokit_module::{Call, Outcome, Reach, Reply, Result};
 
 use super::definitions::name_at;
-use super::queries::{Profiler, cursors_of, limits_of, unhurried};
+use super::queries::{Profiler, cursors_of, limits_of, profiles_of};
 use super::report::{Report, millis};
 use super::results::write_row;
 use super::shape::Shape;
@@ -15,6 +15,7 @@ use super::shards::Outline;
 use super::texts;
 use crate::aggregate::{Cursor, CursorOptions, Cursors};
 use crate::hybrid::{FusedRows, Hybrid, Part, Prepared};
+use crate::pace::Pace;
 use crate::query::Profile;
 use crate::refusals::{TIMEOUT, refusal};
 use crate::settings::Limits;
@@ -95,9 +96,9 @@ struct Answer {
 impl Answer {
     /// Call it as soon as the query has run.
     async fn profiles(&self, call: &mut Call<'_>) -> Result<Vec<Profile>> {
-        let Some(profiler) = self.profiler else { return Ok(Vec::new()) };
         let Prepared { hybrid, text_tree, vector_query, vector_tree, .. } = &self.prepared;
-        profiler.measure(call, &[(&hybrid.query, text_tree), (vector_query, vector_tree)]).await
+        let queries = [(&hybrid.query, text_tree), (vector_query, vector_tree)];
+        profiles_of(call, self.profiler, &queries).await
     }
 
     async fn write(&self, fused: &FusedRows, profiles: &[Profile], reply: &mut Reply) -> Outcome {
@@ -107,7 +108,7 @@ impl Answer {
         if let Some(report) = &report {
             report.write_head(reply);
         }
-        let mut pace = unhurried(&self.env);
+        let mut pace = Pace::unhurried(&self.env);
         reply.map(4);
         reply.status("total_results");
         reply.integer(fused.total.cast_signed());

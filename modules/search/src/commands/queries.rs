@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_module::env::Env;
 use ferrokit_module::{Access, Call, Outcome, Reach, Reply, Result};
 
 use super::definitions::{name_at, words_from};
@@ -30,10 +29,6 @@ pub(super) fn limits_of(call: &Call<'_>) -> Result<Limits> {
 
 pub(super) fn cursors_of(call: &Call<'_>) -> Result<Arc<Cursors>> {
     call.db.store().attached::<Arc<Cursors>>().cloned().ok_or(refusals::NO_SUCH_CURSOR)
-}
-
-pub(super) fn unhurried(env: &Env) -> Pace {
-    Pace::new(&env.clock, Duration::ZERO)
 }
 
 pub(super) async fn search(call: &mut Call<'_>) -> Outcome {
@@ -75,34 +70,22 @@ pub(super) struct Profiler {
     began: Duration,
 }
 
-impl Profiler {
-    /// Call it as soon as the queries have run.
-    pub(super) async fn measure(
-        self,
-        call: &mut Call<'_>,
-        queries: &[(&Query, &Tree)],
-    ) -> Result<Vec<Profile>> {
-        let total = call.db.store().env().clock.monotonic().saturating_sub(self.began);
-        let name = name_at(call, 1)?;
-        let limits = limits_of(call)?;
-        let mut profiles = Vec::new();
-        for &query in queries {
-            let profile = Profile::measure(&mut call.db, call.frontend, name, query, limits, total);
-            profiles.push(Box::pin(profile).await?);
-        }
-        Ok(profiles)
-    }
-}
-
-/// The profile of a query, or none without a profiler.
-async fn profile_of(
+/// The profiles of queries, or none without a profiler. Call it as soon as they have run.
+pub(super) async fn profiles_of(
     call: &mut Call<'_>,
     profiler: Option<Profiler>,
-    query: &Query,
-    tree: &Tree,
+    queries: &[(&Query, &Tree)],
 ) -> Result<Vec<Profile>> {
     let Some(profiler) = profiler else { return Ok(Vec::new()) };
-    profiler.measure(call, &[(query, tree)]).await
+    let total = call.db.store().env().clock.monotonic().saturating_sub(profiler.began);
+    let name = name_at(call, 1)?;
+    let limits = limits_of(call)?;
+    let mut profiles = Vec::new();
+    for &query in queries {
+        let profile = Profile::measure(&mut call.db, call.frontend, name, query, limits, total);
+        profiles.push(Box::pin(profile).await?);
+    }
+    Ok(profiles)
 }
 
 fn report_of(profiler: Option<Profiler>, profile: &[Profile], tree: &Tree) -> Option<Report> {
@@ -118,19 +101,18 @@ async fn run_search(call: &mut Call<'_>, words: Words<'_>, profiler: Option<Prof
     if !texts::embed(call, &mut [&mut prepared.tree]).await? {
         return Ok(());
     }
-    let mut pace = unhurried(env);
+    let mut pace = Pace::unhurried(env);
+    let queries = [(&prepared.search.query, &prepared.tree)];
     match call.reach {
         Reach::Whole => {
             let hits = prepared.run(&mut call.db, call.frontend, name).await?;
-            let profile =
-                profile_of(call, profiler, &prepared.search.query, &prepared.tree).await?;
+            let profile = profiles_of(call, profiler, &queries).await?;
             let report = report_of(profiler, &profile, &prepared.tree);
             write_hits(&prepared.search, &hits, report, call.reply, &mut pace).await?;
         }
         Reach::Part => {
             let parts = Box::pin(prepared.run_part(&mut call.db, call.frontend, name)).await?;
-            let profile =
-                profile_of(call, profiler, &prepared.search.query, &prepared.tree).await?;
+            let profile = profiles_of(call, profiler, &queries).await?;
             let outline = Outline::of(call, name).await?;
             outline
                 .send(call.reply, &profile, |out| out.list(&parts, |out, hits| hits.encode(out)));
@@ -163,7 +145,7 @@ impl Delivery {
             cursor_id: None,
             report: None,
             limits: limits_of(call)?,
-            pace: unhurried(call.db.store().env()),
+            pace: Pace::unhurried(call.db.store().env()),
         })
     }
 
@@ -196,19 +178,18 @@ async fn run_aggregation(
         return Ok(());
     }
     let mut delivery = Delivery::new(call, options)?;
+    let queries = [(&prepared.aggregation.query, &prepared.tree)];
     match call.reach {
         Reach::Whole => {
             let (mut rows, mut pace) = prepared.start(&mut call.db, call.frontend, name).await?;
             let batch = rows.read(&mut call.db, delivery.count(), &mut pace).await?;
-            let profile =
-                profile_of(call, profiler, &prepared.aggregation.query, &prepared.tree).await?;
+            let profile = profiles_of(call, profiler, &queries).await?;
             delivery.report = report_of(profiler, &profile, &prepared.tree);
             delivery.write(batch, rows, call.reply).await?;
         }
         Reach::Part => {
             let parts = Box::pin(prepared.run_part(&mut call.db, call.frontend, name)).await?;
-            let profile =
-                profile_of(call, profiler, &prepared.aggregation.query, &prepared.tree).await?;
+            let profile = profiles_of(call, profiler, &queries).await?;
             let outline = Outline::of(call, name).await?;
             outline.send(call.reply, &profile, |out| out.list(parts, Encoder::bytes));
         }

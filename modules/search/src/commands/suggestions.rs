@@ -3,7 +3,7 @@
 use ferrokit_module::{Call, Outcome, Result};
 
 use super::definitions::words_from;
-use super::queries::unhurried;
+use crate::pace::Pace;
 use crate::refusals::INVALID_WEIGHT;
 use crate::suggestions::{self, Completion, Suggestion};
 use crate::words::Words;
@@ -55,7 +55,7 @@ pub(super) async fn get(call: &mut Call<'_>) -> Outcome {
         }
     }
     let found = suggestions::complete(&mut call.db, call.args.at(1), &completion).await?;
-    let mut pace = unhurried(call.db.store().env());
+    let mut pace = Pace::unhurried(call.db.store().env());
     let parts = 1 + usize::from(with_scores) + usize::from(completion.with_payloads);
     call.reply.array(found.len() * parts);
     for suggestion in found {

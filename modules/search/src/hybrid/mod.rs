@@ -10,8 +10,6 @@ mod part;
 mod ranking;
 mod request;
 
-use std::time::Duration;
-
 use ferrokit_module::env::Env;
 use ferrokit_module::{Db, Frontend, Result};
 use ferrokit_vectors::Metric;
@@ -26,7 +24,7 @@ pub use self::request::{Hybrid, Neighbors, Similarity};
 use crate::aggregate::{Pipeline, Rows, Step};
 use crate::catalog::{DATABASE, Opened, View};
 use crate::pace::Pace;
-use crate::query::{Matches, Plan, Projection, Query};
+use crate::query::{self, Matches, Plan, Projection, Query};
 use crate::refusals::{self, shown};
 use crate::schema::{FieldKind, Schema};
 use crate::settings::Limits;
@@ -105,14 +103,14 @@ impl Prepared {
     }
 
     pub(crate) async fn merge(&self, parts: Vec<Part>) -> Result<FusedRows> {
-        let pace = &mut self.unhurried();
+        let pace = &mut Pace::unhurried(&self.env);
         let Part { text, vector, documents, .. } = self.join(parts, pace).await?;
         self.fuse(&text, &vector, Documents::Sent(documents), pace).await
     }
 
     /// The rows of the text query and those of the vector query, which are not fused.
     pub(crate) async fn list(&self, parts: Vec<Part>) -> Result<[Rows; 2]> {
-        let pace = &mut self.unhurried();
+        let pace = &mut Pace::unhurried(&self.env);
         let part = self.join(parts, pace).await?;
         let text = part.text.candidates.iter().map(|it| Fused::of_text(it, it.score));
         let vector = part.vector.candidates.iter().map(|it| Fused::of_vector(it, it.score));
@@ -164,7 +162,7 @@ impl Prepared {
     ) -> Result<()> {
         let schema = &opened.record.schema;
         let [text_plan, vector_plan] = plans;
-        let [text, vector] = match Matches::begin(db, view, plans, pace).await {
+        let [text, vector] = match query::take(db, view, plans, pace).await {
             Ok(begun) => begun,
             Err(refusal) => {
                 part.vector.has_timed_out = true;
@@ -278,11 +276,6 @@ impl Prepared {
     fn pipeline(&self, steps: &[Step]) -> Result<Pipeline> {
         let seed = self.env.random.next_u64();
         Pipeline::new(steps, &self.hybrid.query.parameters, self.limits, seed)
-    }
-
-    /// For work on rows that are at hand.
-    fn unhurried(&self) -> Pace {
-        Pace::new(&self.env.clock, Duration::ZERO)
     }
 }
 

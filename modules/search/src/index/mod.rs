@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use ferrokit_module::follow::Follower;
 use ferrokit_module::{Db, Result};
+use ferrokit_primitives::lock;
 
 pub(crate) use self::attribute::Attribute;
 pub(crate) use self::backlog::{Retry, Setback, unembedded_text};
@@ -116,18 +117,18 @@ impl Index {
     /// For how long the calls of this method have seen no query and no change.
     pub(crate) fn idle_time(&self, now: Duration) -> Duration {
         let activity = self.activity.load(Ordering::Relaxed);
-        let mut seen = self.seen_activity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = lock(&self.seen_activity);
         seen.take_if(|(count, _)| *count != activity);
         let (_, since) = *seen.get_or_insert((activity, now));
         now.saturating_sub(since)
     }
 
     pub(crate) fn set_background_error(&self, error: Option<String>) {
-        *self.background_error.lock().unwrap_or_else(PoisonError::into_inner) = error;
+        *lock(&self.background_error) = error;
     }
 
     pub(crate) fn set_embedding_error(&self, field: usize, error: Option<String>) {
-        let mut errors = self.embedding_errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut errors = lock(&self.embedding_errors);
         errors.remove(&field);
         errors.extend(error.map(|error| (field, error)));
     }
@@ -199,8 +200,8 @@ impl Index {
         let mut statistics = self.read().statistics();
         upkeep.report(&mut statistics);
         statistics.uses = self.uses.load(Ordering::Relaxed);
-        let error = self.background_error.lock().unwrap_or_else(PoisonError::into_inner);
-        let errors = self.embedding_errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let error = lock(&self.background_error);
+        let errors = lock(&self.embedding_errors);
         statistics.background_error = errors.values().chain(&*error).next().cloned();
         statistics.embedded = self.embedded.load(Ordering::Relaxed);
         statistics

@@ -6,7 +6,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ferrokit_module::env::UnixMillis;
 use ferrokit_module::follow::Follower;
@@ -44,6 +43,7 @@ pub(crate) enum Start {
     Load,
 }
 
+#[derive(Default)]
 pub(super) struct Upkeep {
     follower: Option<Follower>,
     backlog: VecDeque<Box<[u8]>>,
@@ -85,21 +85,7 @@ struct Scan {
 
 impl Upkeep {
     pub(super) fn new(follower: Option<Follower>, start: Start) -> Self {
-        let mut upkeep = Self {
-            follower,
-            backlog: VecDeque::new(),
-            whole_commits: 0,
-            is_loading: false,
-            scan: None,
-            noted_keys: None,
-            next_deadline: None,
-            ticket: CommitTicket::NONE,
-            reader: Reader::default(),
-            analyzed: 0,
-            awaited_keys: 0,
-            failures: 0,
-            last_failure: None,
-        };
+        let mut upkeep = Self { follower, ..Self::default() };
         upkeep.restart(start);
         upkeep
     }
@@ -318,7 +304,7 @@ impl Upkeep {
         }
         if self.store_document(index, schema, key)? {
             // The job does not keep up with merging.
-            let mut pace = Pace::new(&db.store().env().clock, Duration::ZERO);
+            let mut pace = Pace::unhurried(db.store().env());
             Box::pin(index.merge_text(&mut pace)).await?;
         }
         Ok(())

@@ -1,12 +1,13 @@
 //! The job that loads and saves indexes, merges their text, and keeps their memory within the budget.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ferrokit_module::follow::Version;
 use ferrokit_module::store::{Durability, KeptLog, Store, Tally};
 use ferrokit_module::{Job, Result};
+use ferrokit_primitives::lock;
 
 use super::saves::{Saves, TICK};
 use super::{Alarm, RETRY};
@@ -28,7 +29,7 @@ pub(crate) async fn keep_files(mut job: Job<'_>) {
         swept: Weak::new(),
         rebalanced: None,
         last_tick: None,
-        kept_log: catalog.early_log.lock().unwrap_or_else(PoisonError::into_inner).take(),
+        kept_log: lock(&catalog.early_log).take(),
     };
     while !job.is_stopping() {
         let mut alarm = Alarm::default();
@@ -183,8 +184,7 @@ impl Keeper<'_> {
     }
 
     async fn maintain(&self, Entry { index, .. }: &Entry, alarm: &mut Alarm) -> Result<()> {
-        let clock = &self.store.env().clock;
-        if index.merge_text(&mut Pace::new(clock, Duration::ZERO)).await? {
+        if index.merge_text(&mut Pace::unhurried(self.store.env())).await? {
             alarm.within(Duration::ZERO);
         }
         // The other job may change the index without a wake-up.
@@ -215,14 +215,9 @@ impl Keeper<'_> {
         {
             let file =
                 self.files.get(&record.id).filter(|it| it.index.ptr_eq(&Arc::downgrade(index)));
+            let mut db = committed(self.store, &mut tally);
             // Without a new file, the next start has more to compare.
-            _ = index
-                .close(
-                    &mut committed(self.store, &mut tally),
-                    record.id,
-                    file.and_then(|it| it.saves.saved),
-                )
-                .await;
+            _ = index.close(&mut db, record.id, file.and_then(|it| it.saves.saved)).await;
         }
     }
 }

@@ -51,7 +51,7 @@ pub(crate) struct Taken {
 }
 
 /// All plans see the index at the same moment.
-pub(super) async fn take<const N: usize>(
+pub(crate) async fn take<const N: usize>(
     db: &mut Db<'_>,
     view: &View,
     plans: [&Plan; N],

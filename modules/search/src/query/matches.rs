@@ -51,20 +51,11 @@ impl Matches {
         frontend: &(impl Frontend + ?Sized),
         pace: &mut Pace,
     ) -> Result<Self> {
-        let [taken] = Self::begin(db, view, [plan], pace).await?;
+        let [taken] = gather::take(db, view, [plan], pace).await?;
         Self::finish(taken, view, schema, plan, frontend, pace).await
     }
 
-    /// The first half of [`find`](Self::find), for plans that must see the index at the same moment.
-    pub(crate) async fn begin<const N: usize>(
-        db: &mut Db<'_>,
-        view: &View,
-        plans: [&Plan; N],
-        pace: &mut Pace,
-    ) -> Result<[Taken; N]> {
-        gather::take(db, view, plans, pace).await
-    }
-
+    /// The second half of [`find`](Self::find), for plans that must see the index at the same moment.
     pub(crate) async fn finish(
         taken: Taken,
         view: &View,

@@ -15,7 +15,7 @@ use std::time::Duration;
 use ferrokit_module::{Db, Result};
 
 pub(crate) use self::explain::{explain, kind_of};
-pub(crate) use self::gather::visit_tags;
+pub(crate) use self::gather::{take, visit_tags};
 pub(crate) use self::matches::{Matches, Scores};
 pub(crate) use self::plan::Plan;
 pub(crate) use self::profile::{Cost, Profile, bare, operands_of};

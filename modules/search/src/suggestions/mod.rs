@@ -6,8 +6,6 @@
 mod completion;
 mod stored;
 
-use std::time::Duration;
-
 use ferrokit_module::changes::Item;
 use ferrokit_module::{Db, Result};
 
@@ -98,7 +96,7 @@ pub async fn complete(
     key: &[u8],
     completion: &Completion,
 ) -> Result<Vec<Suggestion>> {
-    let mut pace = Pace::new(&db.store().env().clock, Duration::ZERO);
+    let mut pace = Pace::unhurried(db.store().env());
     let mut dictionary = db.read_value::<Dictionary>(key).await?;
     completion.find(&mut dictionary, &mut pace).await
 }
