@@ -41,11 +41,7 @@ pub fn module() -> Module {
     commands::declare(&mut module);
 
     let caches = Arc::new(Caches::new());
-    let attached = Arc::clone(&caches);
-    module.setup(async move |store| {
-        store.attach(attached);
-        Ok(())
-    });
+    module.attach(Arc::clone(&caches));
     module.configure = Some(Box::new(move |parameter| {
         caches.set_limit(parameter("vset-max-memory").and_then(|bytes| bytes.parse().ok()));
     }));

@@ -7,7 +7,7 @@ use ferrokit_spill::Charge;
 use ferrokit_vectors::graph::scramble;
 
 use super::rows::Rows;
-use crate::stored::journal::Writes;
+use crate::stored::journal::Write;
 use crate::stored::{Header, Node, Version};
 
 /// Readers beside a transaction of up to this many writes can still use the cache.
@@ -80,8 +80,7 @@ impl Contents {
     }
 
     /// Moves to the version of a header, and keeps the nodes that are known to be the same there.
-    pub(crate) fn move_to(&mut self, header: &Header, writes: &Writes) {
-        let writes = writes.as_slice();
+    pub(crate) fn move_to(&mut self, header: &Header, writes: &[Write]) {
         if self.descends_from(header.version) {
             self.go_back_to(header.version);
         } else if let Some(first) = writes.iter().rposition(|it| self.descends_from(it.before)) {

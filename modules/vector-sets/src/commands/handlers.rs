@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use ferrokit_module::{Call, Outcome, Protocol, Refusal, Reply};
+use ferrokit_module::{Call, Outcome, Protocol, Refusal, Reply, replies};
 use ferrokit_vectors::Quantization;
 
 use super::request::{Addition, Similarity, bounds};
@@ -13,19 +13,19 @@ pub(super) async fn add(call: &mut Call<'_>) -> Outcome {
     let origin = if call.frontend.is_replaying() { Origin::Redis } else { Origin::Client };
     let key = call.args.at(1);
     let is_new = operations::add_from(&mut call.db, key, name, &vector, options, origin).await?;
-    write_boolean(call.reply, is_new);
+    replies::boolean(call.reply, is_new);
     Ok(())
 }
 
 pub(super) async fn remove(call: &mut Call<'_>) -> Outcome {
     let existed = operations::remove(&mut call.db, call.args.at(1), call.args.at(2)).await?;
-    write_boolean(call.reply, existed);
+    replies::boolean(call.reply, existed);
     Ok(())
 }
 
 pub(super) async fn set_attributes(call: &mut Call<'_>) -> Outcome {
     let [key, name, text] = [1, 2, 3].map(|index| call.args.at(index));
-    write_boolean(call.reply, operations::set_attributes(&mut call.db, key, name, text).await?);
+    replies::boolean(call.reply, operations::set_attributes(&mut call.db, key, name, text).await?);
     Ok(())
 }
 
@@ -55,7 +55,7 @@ pub(super) async fn dimensions(call: &mut Call<'_>) -> Outcome {
 
 pub(super) async fn contains(call: &mut Call<'_>) -> Outcome {
     let exists = operations::contains(&mut call.db, call.args.at(1), call.args.at(2)).await?;
-    write_boolean(call.reply, exists);
+    replies::boolean(call.reply, exists);
     Ok(())
 }
 
@@ -112,7 +112,7 @@ pub(super) async fn info(call: &mut Call<'_>) -> Outcome {
     call.reply.status(name_of(info.quantization));
     for (name, count) in counts {
         call.reply.status(name);
-        call.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
+        replies::unsigned(call.reply, count);
     }
     Ok(())
 }
@@ -208,13 +208,6 @@ fn write_matches(reply: &mut Reply, matches: &[Match], with_scores: bool, with_a
         if with_attributes {
             reply.bulk_or_null(found.attributes.as_deref());
         }
-    }
-}
-
-fn write_boolean(reply: &mut Reply, holds: bool) {
-    match reply.protocol() {
-        Protocol::Resp3 => reply.raw(if holds { b"#t\r\n" } else { b"#f\r\n" }),
-        Protocol::Resp2 => reply.integer(holds.into()),
     }
 }
 

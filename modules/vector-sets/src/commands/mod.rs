@@ -14,6 +14,7 @@ pub(crate) fn declare(module: &mut Module) {
     declare_searches(module);
     declare_lookups(module);
     for (declaration, _) in &mut module.commands {
+        declaration.since.get_or_insert("8.0.0");
         let writes = declaration.flags.contains(Flags::WRITE);
         declaration
             .group("vector_set")
@@ -33,22 +34,19 @@ fn declare_writes(module: &mut Module) {
              value:double...}) element:string [cas=CAS] [quantization(noquant=NOQUANT|q8=Q8|bin=BIN)] \
              [width:integer=EF] [attributes:string=SETATTR] [links:integer=M]",
         )
-        .complexity("O(log(N)) for N elements")
-        .since("8.0.0");
+        .complexity("O(log(N)) for N elements");
     module
         .command("vrem", Exactly(3), handlers::remove)
         .flags(Flags::WRITE)
         .summary("Removes an element from a vector set.")
         .arguments("key:key element:string")
-        .complexity("O(log(N)) for N elements")
-        .since("8.0.0");
+        .complexity("O(log(N)) for N elements");
     module
         .command("vsetattr", Exactly(4), handlers::set_attributes)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .summary("Replaces or removes the attributes of an element of a vector set.")
         .arguments("key:key element:string attributes:string")
-        .complexity("O(log(N)) for N elements")
-        .since("8.0.0");
+        .complexity("O(log(N)) for N elements");
 }
 
 fn declare_searches(module: &mut Module) {
@@ -62,8 +60,7 @@ fn declare_searches(module: &mut Module) {
              [count:integer=COUNT] [delta:double=EPSILON] [width:integer=EF] \
              [expression:string=FILTER] [effort:integer=FILTER-EF] [truth=TRUTH] [nothread=NOTHREAD]",
         )
-        .complexity("O(log(N)) for N elements, and O(N) with TRUTH")
-        .since("8.0.0");
+        .complexity("O(log(N)) for N elements, and O(N) with TRUTH");
     module
         .command("vrange", AtLeast(4), handlers::range)
         .flags(Flags::READONLY)
@@ -77,8 +74,7 @@ fn declare_searches(module: &mut Module) {
         .tips(&["nondeterministic_output"])
         .summary("Picks random elements of a vector set.")
         .arguments("key:key [count:integer]")
-        .complexity("O(M*log(N)) for M of N elements")
-        .since("8.0.0");
+        .complexity("O(M*log(N)) for M of N elements");
 }
 
 fn declare_lookups(module: &mut Module) {
@@ -89,43 +85,37 @@ fn declare_lookups(module: &mut Module) {
         .flags(FAST_READ)
         .summary("Counts the elements of a vector set.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("8.0.0");
+        .complexity("O(1)");
     module
         .command("vdim", Exactly(2), handlers::dimensions)
         .flags(FAST_READ)
         .summary("Reads the dimensions of the vectors in a vector set.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("8.0.0");
+        .complexity("O(1)");
     module
         .command("vinfo", Exactly(2), handlers::info)
         .flags(FAST_READ)
         .summary("Reads the settings and counts of a vector set.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("8.0.0");
+        .complexity("O(1)");
     module
         .command("vemb", AtLeast(3), handlers::embedding)
         .flags(FAST_READ)
         .summary("Reads the vector of an element of a vector set.")
         .arguments("key:key element:string [raw=RAW]")
-        .complexity("O(log(N)) for N elements")
-        .since("8.0.0");
+        .complexity("O(log(N)) for N elements");
     module
         .command("vgetattr", Exactly(3), handlers::attributes)
         .flags(FAST_READ)
         .summary("Reads the attributes of an element of a vector set.")
         .arguments("key:key element:string")
-        .complexity("O(log(N)) for N elements")
-        .since("8.0.0");
+        .complexity("O(log(N)) for N elements");
     module
         .command("vlinks", AtLeast(3), handlers::links)
         .flags(FAST_READ)
         .summary("Lists the neighbours of an element in the graph of a vector set.")
         .arguments("key:key element:string [withscores=WITHSCORES]")
-        .complexity("O(log(N)) for N elements")
-        .since("8.0.0");
+        .complexity("O(log(N)) for N elements");
     module
         .command("vismember", Exactly(3), handlers::contains)
         .flags(Flags::READONLY)

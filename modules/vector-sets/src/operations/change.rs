@@ -4,6 +4,7 @@ use ferrokit_module::types::ValueWriter;
 use ferrokit_module::{Db, Result};
 use ferrokit_vectors::{MAX_DIMENSIONS, Quantization, Shape};
 
+use super::inspect::find;
 use super::{MAX_WIDTH, widened};
 use crate::projection::project;
 use crate::refusals::{
@@ -132,11 +133,19 @@ pub(crate) async fn add_from(
     let point = Point::new(&header.codec, &numbers, name)?;
     let width = options.width.max(header.degree);
     let known = node_of(&mut value, name).await?;
-    if value.is_described() {
+    if !value.exists() && header.projection != Projection::Randomized {
+        // The VADD of a client would give the copy another projection.
+        value.describe_whole();
+    }
+    value.describe(|out| {
         let is_zero = numbers.iter().all(|number| *number == 0.0);
         let zeros = vec![0.0; vector.len()];
         let vector = if origin == Origin::Redis && is_zero { &zeros } else { vector };
-        Box::pin(describe_addition(&mut value, &header, (name, vector), known, options)).await?;
+        let width = Some(options.width).filter(|width| *width != AddOptions::default().width);
+        steps::add(out, &header, (name, vector), width);
+    });
+    if let Some(text) = options.attributes {
+        describe_attributes(&mut value, &header, (name, text), known).await?;
     }
 
     let mut session = Session::open(address, &mut value, header, IfAhead::Rewind).await?;
@@ -159,25 +168,6 @@ pub(crate) async fn add_from(
 }
 
 /// `known` is the node that the name has.
-async fn describe_addition(
-    value: &mut ValueWriter<'_>,
-    header: &Header,
-    (name, vector): (&[u8], &[f32]),
-    known: Option<u32>,
-    options: AddOptions<'_>,
-) -> Result<()> {
-    if !value.exists() && header.projection != Projection::Randomized {
-        // The VADD of a client would give the copy another projection.
-        value.describe_whole();
-    }
-    let width = Some(options.width).filter(|width| *width != AddOptions::default().width);
-    value.describe(|out| steps::add(out, header, (name, vector), width));
-    match options.attributes {
-        Some(text) => describe_attributes(value, header, (name, text), known).await,
-        None => Ok(()),
-    }
-}
-
 async fn describe_attributes(
     value: &mut ValueWriter<'_>,
     header: &Header,
@@ -196,10 +186,7 @@ async fn describe_attributes(
 pub async fn remove(db: &mut Db<'_>, key: &[u8], name: &[u8]) -> Result<bool> {
     let address = Address::new(db, key);
     let mut value = db.write_value::<VectorSetType>(key).await?;
-    let (Some(header), Some(node)) = (Header::read(&value)?, node_of(&mut value, name).await?)
-    else {
-        return Ok(false);
-    };
+    let Some((header, node)) = find(&mut value, name).await? else { return Ok(false) };
     value.describe(|out| steps::remove(out, name));
     if value.tree_len() == 1 {
         return value.delete("vrem").await.map(|()| true);
@@ -222,10 +209,7 @@ pub async fn set_attributes(
 ) -> Result<bool> {
     let address = Address::new(db, key);
     let mut value = db.write_value::<VectorSetType>(key).await?;
-    let (Some(header), Some(node)) = (Header::read(&value)?, node_of(&mut value, name).await?)
-    else {
-        return Ok(false);
-    };
+    let Some((header, node)) = find(&mut value, name).await? else { return Ok(false) };
     describe_attributes(&mut value, &header, (name, attributes), Some(node)).await?;
     let mut session = Session::open(address, &mut value, header, IfAhead::Rewind).await?;
     session.set_attributes(&mut value, node, attributes).await?;

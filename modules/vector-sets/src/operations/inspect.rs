@@ -182,7 +182,10 @@ pub async fn random(
     Ok(())
 }
 
-async fn find(value: &mut ValueReader<'_>, name: &[u8]) -> Result<Option<(Header, u32)>> {
+pub(super) async fn find(
+    value: &mut ValueReader<'_>,
+    name: &[u8],
+) -> Result<Option<(Header, u32)>> {
     Ok(Header::read(value)?.zip(node_of(value, name).await?))
 }
 

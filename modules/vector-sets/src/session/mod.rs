@@ -17,7 +17,7 @@ use ferrokit_vectors::graph::{Progress, Walk};
 use self::view::OwnNodes;
 pub(crate) use self::view::View;
 use crate::cache::{Cache, Caches};
-use crate::stored::journal::Writes;
+use crate::stored::journal::writes_since;
 use crate::stored::{Header, Node, Version};
 
 /// A long command hands the nodes that it has read to the cache when they take this much.
@@ -204,9 +204,9 @@ pub(crate) async fn follow(
     if !must_move(cache.read().version()) {
         return Ok(());
     }
-    let mut writes = Writes::default();
+    let mut writes = Vec::new();
     if !cache.read().descends_from(version) {
-        writes = Writes::since(value, version, &|it| cache.read().descends_from(it)).await?;
+        writes = writes_since(value, version, &|it| cache.read().descends_from(it)).await?;
     }
     let mut contents = cache.write();
     if must_move(contents.version()) {

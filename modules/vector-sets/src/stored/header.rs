@@ -2,15 +2,20 @@
 
 use ferrokit_module::Result;
 use ferrokit_module::types::ValueReader;
+use ferrokit_primitives::Fields;
 use ferrokit_vectors::graph::{Entry, MAX_LEVEL};
 use ferrokit_vectors::{Codec, Element, MAX_DIMENSIONS, Metric, Quantization, Shape};
 
-use super::{Fields, NONE};
+use super::NONE;
 use crate::refusals::{INVALID_VECTOR, damaged};
 
 const FORMAT: u8 = 1;
 /// It adds the kind of the projection. Only a set with a projection of Redis needs it.
 const FORMAT_WITH_PROJECTION: u8 = 2;
+
+/// By their numbers, which are also those of Redis.
+pub(super) const QUANTIZATIONS: [Quantization; 3] =
+    [Quantization::None, Quantization::Q8, Quantization::Binary];
 
 /// How REDUCE makes a vector shorter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,12 +129,7 @@ impl Header {
             },
             _ => return None,
         };
-        let quantization = match fields.u8()? {
-            0 => Quantization::None,
-            1 => Quantization::Q8,
-            2 => Quantization::Binary,
-            _ => return None,
-        };
+        let quantization = fields.choice(&QUANTIZATIONS)?;
         let degree = usize::from(fields.u16()?);
         let dimensions = fields.u32()? as usize;
         let header = Self {

@@ -9,6 +9,7 @@ use ferrokit_module::{Result, pace};
 use ferrokit_vectors::graph::{Entry, MAX_LEVEL};
 use ferrokit_vectors::{Codec, MAX_DIMENSIONS, Quantization};
 
+use super::header::QUANTIZATIONS;
 use super::{Attributes, Header, Links, NONE, Point, Projection, Record, floats_in};
 
 pub(super) const VERSION: u16 = 0;
@@ -43,12 +44,7 @@ pub(super) async fn import(
 }
 
 fn new_header(dimensions: u64, settings: u64, id: u64) -> Result<Header> {
-    let quantization = match settings as u8 {
-        0 => Quantization::None,
-        1 => Quantization::Q8,
-        2 => Quantization::Binary,
-        _ => return Err(DumpError::Format.into()),
-    };
+    let quantization = *QUANTIZATIONS.get(usize::from(settings as u8)).ok_or(DumpError::Format)?;
     let degree = size(settings >> 8)?;
     let header = Header::new(size(dimensions)?, quantization, degree, id)?;
     require(header.shape().degree() == degree).map(|()| header)

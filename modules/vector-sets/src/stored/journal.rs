@@ -7,8 +7,9 @@ use std::ops::ControlFlow;
 
 use ferrokit_module::types::{ValueReader, ValueWriter};
 use ferrokit_module::{End, Result};
+use ferrokit_primitives::Fields;
 
-use super::{Fields, Version, nodes_in};
+use super::{Version, nodes_in};
 use crate::refusals::damaged;
 
 const MAX_ENTRIES: usize = 1024;
@@ -31,47 +32,37 @@ pub(crate) async fn append(
     Ok(())
 }
 
-/// The writes that have led to the current version, as far as they were asked for and are known.
-#[derive(Debug, Default)]
-pub(crate) struct Writes(Vec<Write>);
-
 #[derive(Debug)]
 pub(crate) struct Write {
     pub(crate) before: Version,
     pub(crate) nodes: Vec<u32>,
 }
 
-impl Writes {
-    /// Reads back to the first version that `is_known`. They are empty if there is none.
-    pub(crate) async fn since(
-        value: &mut ValueReader<'_>,
-        current: Version,
-        is_known: &(dyn Fn(Version) -> bool + Sync),
-    ) -> Result<Self> {
-        let mut writes = Vec::new();
-        let mut outcome = Ok(false);
-        let mut visit = |entry: &[u8]| {
-            let mut fields = Fields(entry);
-            let number = current.number.checked_sub(writes.len() as u64 + 1);
-            let (Some(number), Some(stamp)) = (number, fields.u64()) else {
-                outcome = Err(damaged());
-                return ControlFlow::Break(());
-            };
-            let before = Version { number, stamp };
-            writes.push(Write { before, nodes: nodes_in(fields.0).collect() });
-            if !is_known(before) {
-                return ControlFlow::Continue(());
-            }
-            outcome = Ok(true);
-            ControlFlow::Break(())
+/// The writes that have led to the current version from the last one that `is_known`, oldest first.
+/// They are empty if there is no such version.
+pub(crate) async fn writes_since(
+    value: &mut ValueReader<'_>,
+    current: Version,
+    is_known: &(dyn Fn(Version) -> bool + Sync),
+) -> Result<Vec<Write>> {
+    let mut writes = Vec::new();
+    let mut outcome = Ok(false);
+    let mut visit = |entry: &[u8]| {
+        let mut fields = Fields(entry);
+        let number = current.number.checked_sub(writes.len() as u64 + 1);
+        let (Some(number), Some(stamp)) = (number, fields.u64()) else {
+            outcome = Err(damaged());
+            return ControlFlow::Break(());
         };
-        value.deque_visit(0..value.deque_len(), End::Back, &mut visit).await?;
-        writes.reverse();
-        Ok(if outcome? { Self(writes) } else { Self::default() })
-    }
-
-    /// The oldest first.
-    pub(crate) fn as_slice(&self) -> &[Write] {
-        &self.0
-    }
+        let before = Version { number, stamp };
+        writes.push(Write { before, nodes: nodes_in(fields.0).collect() });
+        if !is_known(before) {
+            return ControlFlow::Continue(());
+        }
+        outcome = Ok(true);
+        ControlFlow::Break(())
+    };
+    value.deque_visit(0..value.deque_len(), End::Back, &mut visit).await?;
+    writes.reverse();
+    Ok(if outcome? { writes } else { Vec::new() })
 }

@@ -124,35 +124,6 @@ pub(crate) fn node_in(bytes: &[u8]) -> Result<u32> {
     bytes.try_into().map(u32::from_le_bytes).map_err(|_| damaged())
 }
 
-/// Takes fields from the front of a record.
-struct Fields<'b>(&'b [u8]);
-
-impl<'b> Fields<'b> {
-    fn bytes(&mut self, count: usize) -> Option<&'b [u8]> {
-        self.0.split_off(..count)
-    }
-
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.bytes(N)?.try_into().ok()
-    }
-
-    fn u8(&mut self) -> Option<u8> {
-        self.array().map(u8::from_le_bytes)
-    }
-
-    fn u16(&mut self) -> Option<u16> {
-        self.array().map(u16::from_le_bytes)
-    }
-
-    fn u32(&mut self) -> Option<u32> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    fn u64(&mut self) -> Option<u64> {
-        self.array().map(u64::from_le_bytes)
-    }
-}
-
 fn nodes_in(bytes: &[u8]) -> impl Iterator<Item = u32> {
     bytes.as_chunks().0.iter().map(|&node| u32::from_le_bytes(node))
 }

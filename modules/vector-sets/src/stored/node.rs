@@ -2,10 +2,11 @@
 
 use ferrokit_module::Result;
 use ferrokit_module::types::ValueReader;
+use ferrokit_primitives::Fields;
 use ferrokit_vectors::graph::MAX_LEVEL;
 use ferrokit_vectors::{Codec, Quantization, Vector};
 
-use super::{Fields, Header, NONE, Record, nodes_in};
+use super::{Header, NONE, Record, nodes_in};
 use crate::refusals::{INVALID_VECTOR, damaged};
 
 /// A list has room for a multiple of this many links, or for all that its level allows.
@@ -61,7 +62,7 @@ impl Point {
             Some(Self {
                 norm: fields.u32().map(f32::from_bits).filter(is_size)?,
                 largest: fields.u32().map(f32::from_bits).filter(is_size)?,
-                vector: codec.load(fields.bytes(8 * codec.words())?).ok()?,
+                vector: codec.load(fields.0.split_off(..8 * codec.words())?).ok()?,
                 name: fields.0.into(),
             })
         };
@@ -144,7 +145,7 @@ impl Links {
         let mut lists = Vec::with_capacity(levels);
         for level in 0..levels {
             let room = usize::from(fields.u16()?);
-            let places = fields.bytes(4 * room)?;
+            let places = fields.0.split_off(..4 * room)?;
             let mut links = Vec::with_capacity(room);
             links.extend(nodes_in(places).take_while(|&link| link != NONE));
             let is_known = |&link: &u32| link < header.node_limit;
