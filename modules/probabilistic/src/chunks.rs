@@ -5,10 +5,10 @@
 
 use ferrokit_module::changes::{Item, Steps};
 use ferrokit_module::types::{StepWriter, ValueReader, ValueType, ValueWriter};
-use ferrokit_module::{Db, Result};
+use ferrokit_module::{Db, Result, require};
 
 use crate::array::Array;
-use crate::errors::{CHUNK_OUTSIDE, require};
+use crate::errors::CHUNK_OUTSIDE;
 
 /// The iterator of the header.
 pub(crate) const HEADER: u64 = 1;

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use ferrokit_module::types::{
     PayloadReader, PayloadWriter, TypeName, ValueReader, ValueType, ValueWriter,
 };
-use ferrokit_module::{Db, RefusalKind, Result};
+use ferrokit_module::{Db, Result, require, unless_wrong_type};
 
 use crate::array::{Array, Bytes, HELD_STRIPES};
 use crate::errors::{
     DAMAGED, FOREIGN_PAYLOAD, MERGE_OVERFLOW, NO_SKETCH, NO_SKETCHES, SKETCH_DEPTH, SKETCH_ERROR,
-    SKETCH_EXISTS, SKETCH_PROBABILITY, SKETCH_WIDTH, SKETCHES_DIFFER, TOO_LARGE, require,
+    SKETCH_EXISTS, SKETCH_PROBABILITY, SKETCH_WIDTH, SKETCHES_DIFFER, TOO_LARGE,
 };
 use crate::fields::{Record, state_fields};
 use crate::murmur::hash_32;
@@ -137,10 +137,8 @@ impl ValueType for CountMinSketch {
 /// The key exists; a dimension is out of range.
 pub async fn create(db: &mut Db<'_>, key: &[u8], dimensions: Dimensions) -> Result<()> {
     dimensions.check()?;
-    let mut value = match db.write_value::<CountMinSketch>(key).await {
-        Err(refusal) if refusal.kind() == RefusalKind::WrongType => return Err(SKETCH_EXISTS),
-        opened => opened?,
-    };
+    let opened = db.write_value::<CountMinSketch>(key).await;
+    let mut value = unless_wrong_type(opened)?.ok_or(SKETCH_EXISTS)?;
     require(!value.exists(), SKETCH_EXISTS)?;
     Info { dimensions, count: 0 }.store(&mut value);
     let Dimensions { width, depth } = dimensions;

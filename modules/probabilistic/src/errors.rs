@@ -1,7 +1,5 @@
 //! The refusals. Most texts are those of Redis, which clients compare.
 
-use ferrokit_module::{Refusal, Result};
-
 ferrokit_module::refusals! {
     NoSuchKey {
         NO_FILTER = "ERR not found";
@@ -59,9 +57,4 @@ ferrokit_module::refusals! {
     Damaged {
         DAMAGED = "ERR the filter or sketch is damaged, or a later version has written it";
     }
-}
-
-#[inline]
-pub(crate) fn require(holds: bool, refusal: Refusal) -> Result<()> {
-    if holds { Ok(()) } else { Err(refusal) }
 }

@@ -8,12 +8,12 @@
 //! An item thus matches the same share of all hashes for ever. Each doubling of the table adds at
 //! most `load / 2^bits` to the error rate.
 
-use ferrokit_module::Result;
 use ferrokit_module::types::{ValueReader, ValueWriter};
+use ferrokit_module::{Result, require};
 
 use crate::Added;
 use crate::array::{Block, Bytes};
-use crate::errors::{BAD_CHUNK, CHUNK_OUTSIDE, require};
+use crate::errors::{BAD_CHUNK, CHUNK_OUTSIDE};
 use crate::fields::{Fields, Record, little_endian};
 
 const REGION: u16 = 1;
@@ -95,21 +95,13 @@ impl Fingerprints {
         Ok(Added::New)
     }
 
-    /// Copies some buckets from `first` on. Returns the next one, and the chunk.
+    /// Copies some buckets from `first` on, and no further one at so many bytes. Returns the next
+    /// one, and the chunk.
     ///
     /// ```text
     /// chunk = first (4) (len (4) bucket)*
     /// ```
     pub(super) async fn read_chunk(
-        &self,
-        value: &mut ValueReader<'_>,
-        first: u64,
-    ) -> Result<Option<(u64, Vec<u8>)>> {
-        self.read_chunk_up_to(value, first, usize::MAX).await
-    }
-
-    /// Like [`read_chunk`](Self::read_chunk), but it takes no further bucket at so many bytes.
-    pub(super) async fn read_chunk_up_to(
         &self,
         value: &mut ValueReader<'_>,
         first: u64,
@@ -142,9 +134,9 @@ impl Fingerprints {
         let mut fields = Fields(chunk);
         let first = fields.u32().ok_or(BAD_CHUNK)?;
         for index in first.into()..end {
-            let len = fields.u32().ok_or(BAD_CHUNK)? as usize;
+            let bytes = fields.string().ok_or(BAD_CHUNK)?;
+            let len = bytes.len();
             require(len <= LOADED_BYTES_MAX && len.is_multiple_of(self.width.into()), BAD_CHUNK)?;
-            let bytes = fields.0.split_off(..len).ok_or(BAD_CHUNK)?;
             bucket(index).put(value, bytes).await?;
         }
         require(fields.is_empty(), BAD_CHUNK)

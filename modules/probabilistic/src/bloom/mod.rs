@@ -9,14 +9,14 @@ mod transfer;
 
 use ferrokit_module::changes::Item;
 use ferrokit_module::types::{SmallValue, StateEdit, ValueReader, ValueWriter};
-use ferrokit_module::{Db, Result};
+use ferrokit_module::{Db, Result, require};
 
 use self::state::{Shape, State};
 use self::transfer::describe_creation;
 pub(crate) use self::transfer::fuzz;
 pub use self::transfer::{BloomFilter, load_chunk};
 use crate::Added;
-use crate::errors::{FILTER_EXISTS, require};
+use crate::errors::FILTER_EXISTS;
 
 /// A higher error rate is treated as this one, as in Redis.
 pub const ERROR_RATE_MAX: f64 = 0.25;

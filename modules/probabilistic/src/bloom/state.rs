@@ -1,12 +1,12 @@
 //! [`State`]: the settings and the counts of a filter, in either layout.
 
-use ferrokit_module::Result;
 use ferrokit_module::types::ValueReader;
+use ferrokit_module::{Result, require};
 
 use super::blocked::Blocked;
 use super::classic::Chain;
 use super::{ERROR_RATE_MAX, Info, Layout, Options};
-use crate::errors::{DAMAGED, ERROR_RATE_RANGE, NO_CAPACITY, TOO_LARGE, require};
+use crate::errors::{DAMAGED, ERROR_RATE_RANGE, NO_CAPACITY, TOO_LARGE};
 use crate::fields::{Record, state_fields};
 
 const BLOCKED: u8 = 0;

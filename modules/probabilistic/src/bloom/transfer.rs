@@ -4,13 +4,13 @@ use ferrokit_module::changes::Steps;
 use ferrokit_module::types::{
     PayloadReader, PayloadWriter, StepWriter, TypeName, ValueReader, ValueType, ValueWriter,
 };
-use ferrokit_module::{Db, Result};
+use ferrokit_module::{Db, Result, require};
 
 use super::classic::{Chain, SubFilter};
 use super::state::{Shape, State};
 use super::{ERROR_RATE_MAX, Options, Reader};
 use crate::chunks::{self, Chunk, HEADER};
-use crate::errors::{BAD_CHUNK, FOREIGN_PAYLOAD, NO_FILTER, require};
+use crate::errors::{BAD_CHUNK, FOREIGN_PAYLOAD, NO_FILTER};
 use crate::fields::{Fields, Record};
 use crate::payload::{self, MALFORMED, number};
 use crate::steps::{add_words, text_of};
@@ -70,8 +70,7 @@ impl ValueType for BloomFilter {
         let fingerprints = &blocked.fingerprints;
         let bytes_max = value.step_bytes_max();
         let mut first = 0;
-        while let Some((end, data)) = fingerprints.read_chunk_up_to(value, first, bytes_max).await?
-        {
+        while let Some((end, data)) = fingerprints.read_chunk(value, first, bytes_max).await? {
             chunks::add_step(out.steps(), LOAD, HEADER + blocked.array().len + end, &data);
             out.flush().await?;
             first = end;
@@ -107,7 +106,7 @@ impl Reader<'_> {
         let Some(first) = iterator.checked_sub(blocks_end) else {
             return chunks::read(value, &[blocked.array()], iterator).await;
         };
-        let read = blocked.fingerprints.read_chunk(value, first).await?;
+        let read = blocked.fingerprints.read_chunk(value, first, usize::MAX).await?;
         Ok(read.map(|(end, data)| Chunk { iterator: blocks_end + end, data }))
     }
 }

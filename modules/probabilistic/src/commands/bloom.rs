@@ -1,17 +1,18 @@
 //! The `BF.*` commands.
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
+use ferrokit_module::replies::{boolean, strings, unsigned};
 use ferrokit_module::{
-    Call, Command, Flags, Frontend, Module, Outcome, Protocol, Refusal, Reply, Result,
+    Call, Command, Flags, Frontend, Module, Outcome, Protocol, Refusal, Result, require,
+    unless_wrong_type,
 };
 
-use super::filters::{UNKNOWN_ARGUMENT, iterator, reply_chunk, unless_wrong_type};
-use super::replies::{boolean, unsigned};
+use super::filters::{UNKNOWN_ARGUMENT, iterator, reply_chunk};
 use super::words::{float, integer, parameter};
-use super::{ADDS, CHANGED_KEY, CREATES, NEW_KEY, READ_KEY, READS, SHOWN_KEY, TRANSACTS};
+use super::{ADDS, CHANGED_KEY, CREATES, NEW_KEY, READS, SHOWN_KEY, TRANSACTS};
 use crate::Added;
 use crate::bloom::{self, Layout, Options, Reader, Writer};
-use crate::errors::{ERROR_RATE_RANGE, NO_CAPACITY, NO_FILTER, require};
+use crate::errors::{ERROR_RATE_RANGE, NO_CAPACITY, NO_FILTER};
 
 const FULL: &str = "ERR non scaling filter is full";
 const BAD_ERROR_RATE: Refusal = Refusal::text("ERR bad error rate");
@@ -76,28 +77,24 @@ fn declare_reads(module: &mut Module) {
     module
         .command("bf.exists", Exactly(3), exists)
         .flags(READS)
-        .keys(READ_KEY)
         .summary("Tells whether an item may have been added to a Bloom filter.")
         .arguments("key:key item:string")
         .complexity(EACH_ITEM);
     module
         .command("bf.mexists", AtLeast(3), exist)
         .flags(READS)
-        .keys(READ_KEY)
         .summary("Tells for each item whether it may have been added to a Bloom filter.")
         .arguments("key:key item:string...")
         .complexity(EACH_ITEM);
     module
         .command("bf.card", Exactly(2), cardinality)
         .flags(READS | Flags::FAST)
-        .keys(READ_KEY)
         .summary("Counts the items that were new to a Bloom filter.")
         .arguments("key:key")
         .complexity("O(1)");
     module
         .command("bf.info", AtLeast(2), info)
         .flags(READS | Flags::FAST)
-        .keys(READ_KEY)
         .summary("Describes a Bloom filter.")
         .arguments(
             "key:key [figure(capacity=CAPACITY|size=SIZE|filters=FILTERS|items=ITEMS|expansion=EXPANSION)]",
@@ -106,14 +103,12 @@ fn declare_reads(module: &mut Module) {
     module
         .command("bf.debug", Exactly(2), debug)
         .flags(READS | Flags::FAST)
-        .keys(READ_KEY)
         .summary("Describes the parts of a Bloom filter.")
         .arguments("key:key")
         .complexity("O(1)");
     module
         .command("bf.scandump", Exactly(3), scan_dump)
         .flags(READS)
-        .keys(READ_KEY)
         .summary("Returns the next chunk of a Bloom filter.")
         .arguments("key:key iterator:integer")
         .complexity("O(1) for a chunk of about 1 MiB");
@@ -245,6 +240,7 @@ async fn add_all(call: &mut Call<'_>, first: usize, request: Request) -> Outcome
     filter.commit().await
 }
 
+/// To a lookup, a key of another type is an empty filter.
 async fn exists(call: &mut Call<'_>) -> Outcome {
     let is_found = bloom::contains(&mut call.db, call.args.at(1), call.args.at(2)).await;
     boolean(call.reply, unless_wrong_type(is_found)?.unwrap_or(false));
@@ -284,34 +280,28 @@ async fn info(call: &mut Call<'_>) -> Outcome {
         ("EXPANSION", "Expansion rate", (info.expansion > 0).then_some(info.expansion.into())),
     ];
     figures.retain(|(word, ..)| args.len() == 2 || args.is(2, word));
-    match (figures.as_slice(), call.reply.protocol()) {
-        ([], _) => return Err(UNKNOWN_FIGURE),
-        ([(.., figure)], Protocol::Resp2) => {
-            call.reply.array(1);
-            reply_figure(call.reply, *figure);
+    require(!figures.is_empty(), UNKNOWN_FIGURE)?;
+    let has_names = figures.len() > 1 || call.reply.protocol() == Protocol::Resp3;
+    if has_names {
+        call.reply.map(figures.len())
+    } else {
+        call.reply.array(1)
+    }
+    for (_, name, figure) in figures {
+        if has_names {
+            call.reply.status(name);
         }
-        _ => {
-            call.reply.map(figures.len());
-            for (_, name, figure) in figures {
-                call.reply.status(name);
-                reply_figure(call.reply, figure);
-            }
+        match figure {
+            Some(number) => unsigned(call.reply, number),
+            None => call.reply.null(),
         }
     }
     Ok(())
 }
 
-fn reply_figure(reply: &mut Reply, figure: Option<u64>) {
-    match figure {
-        Some(number) => unsigned(reply, number),
-        None => reply.null(),
-    }
-}
-
 async fn debug(call: &mut Call<'_>) -> Outcome {
     let lines = Reader::open(&mut call.db, call.args.at(1)).await?.describe().ok_or(NO_FILTER)?;
-    call.reply.array(lines.len());
-    lines.iter().for_each(|line| call.reply.bulk(line.as_bytes()));
+    strings(call.reply, &lines);
     Ok(())
 }
 

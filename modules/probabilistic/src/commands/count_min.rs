@@ -1,15 +1,15 @@
 //! The `CMS.*` commands.
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
-use ferrokit_module::{Access, Call, Command, Flags, Keys, Module, Outcome, Refusal, Result};
-
-use super::replies::figures;
-use super::words::{float, integer};
-use super::{ADDS, CHANGED_KEY, CREATES, NEW_KEY, READ_KEY, READS, SHOWN_KEY, TRANSACTS};
-use crate::count_min::{self, Dimensions, Info, Reader, Writer};
-use crate::errors::{
-    NO_SKETCHES, SKETCH_DEPTH, SKETCH_ERROR, SKETCH_PROBABILITY, SKETCH_WIDTH, require,
+use ferrokit_module::replies::figures;
+use ferrokit_module::{
+    Access, Call, Command, Flags, Keys, Module, Outcome, Refusal, Result, require,
 };
+
+use super::words::{float, integer};
+use super::{ADDS, CHANGED_KEY, CREATES, NEW_KEY, READS, SHOWN_KEY, TRANSACTS};
+use crate::count_min::{self, Dimensions, Info, Reader, Writer};
+use crate::errors::{NO_SKETCHES, SKETCH_DEPTH, SKETCH_ERROR, SKETCH_PROBABILITY, SKETCH_WIDTH};
 
 const OVERFLOW: &str = "CMS: INCRBY overflow";
 const BAD_NUMBER: Refusal = Refusal::text("CMS: Cannot parse number");
@@ -54,14 +54,12 @@ pub(super) fn declare(module: &mut Module) {
     module
         .command("cms.query", AtLeast(3), query)
         .flags(READS)
-        .keys(READ_KEY)
         .summary("Estimates the counts of items in a count-min sketch.")
         .arguments("key:key item:string...")
         .complexity(EACH_ITEM);
     module
         .command("cms.info", Exactly(2), info)
         .flags(READS | Flags::FAST)
-        .keys(READ_KEY)
         .summary("Describes a count-min sketch.")
         .arguments("key:key")
         .complexity("O(1)");

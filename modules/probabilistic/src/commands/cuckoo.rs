@@ -1,17 +1,18 @@
 //! The `CF.*` commands.
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
+use ferrokit_module::replies::{boolean, figures, unsigned};
 use ferrokit_module::{
-    Access, Call, Command, Flags, Frontend, Keys, Module, Outcome, Refusal, Result,
+    Access, Call, Flags, Frontend, Keys, Module, Outcome, Refusal, Result, require,
+    unless_wrong_type,
 };
 
-use super::filters::{UNKNOWN_ARGUMENT, iterator, reply_chunk, unless_wrong_type};
-use super::replies::{boolean, figures, unsigned};
+use super::filters::{UNKNOWN_ARGUMENT, iterator, reply_chunk};
 use super::words::{integer, parameter};
-use super::{ADDS, CHANGED_KEY, CHANGES, CREATES, NEW_KEY, READ_KEY, READS, SHOWN_KEY, TRANSACTS};
+use super::{ADDS, CHANGED_KEY, CHANGES, CREATES, NEW_KEY, READS, SHOWN_KEY, TRANSACTS};
 use crate::Added;
 use crate::cuckoo::{self, DEFAULT_FILTERS_MAX, EXPANSION_MAX, Info, Options, Reader, Writer};
-use crate::errors::{NO_CUCKOO_FILTER, NO_FILTER, out_of_range, require};
+use crate::errors::{NO_CUCKOO_FILTER, NO_FILTER, out_of_range};
 
 const FULL: Refusal = Refusal::text("Filter is full");
 const FULLY_GROWN: Refusal = Refusal::text("Maximum expansions reached");
@@ -104,42 +105,36 @@ fn declare_reads(module: &mut Module) {
     module
         .command("cf.exists", Exactly(3), exists)
         .flags(READS)
-        .keys(READ_KEY)
         .summary("Tells whether an item may be in a cuckoo filter.")
         .arguments("key:key item:string")
         .complexity(LOOKING);
     module
         .command("cf.mexists", AtLeast(3), exist)
         .flags(READS)
-        .keys(READ_KEY)
         .summary("Tells for each item whether it may be in a cuckoo filter.")
         .arguments("key:key item:string...")
         .complexity(LOOKING);
     module
         .command("cf.count", Exactly(3), count)
         .flags(READS)
-        .keys(READ_KEY)
         .summary("Estimates how often an item is in a cuckoo filter.")
         .arguments("key:key item:string")
         .complexity(LOOKING);
     module
         .command("cf.info", Exactly(2), info)
         .flags(READS | Flags::FAST)
-        .keys(READ_KEY)
         .summary("Describes a cuckoo filter.")
         .arguments("key:key")
         .complexity("O(S) for S sub-filters");
     module
         .command("cf.debug", Exactly(2), debug)
         .flags(READS | Flags::FAST)
-        .keys(READ_KEY)
         .summary("Describes a cuckoo filter in one line.")
         .arguments("key:key")
         .complexity("O(S) for S sub-filters");
     module
         .command("cf.scandump", Exactly(3), scan_dump)
         .flags(READS)
-        .keys(READ_KEY)
         .summary("Returns the next chunk of a cuckoo filter.")
         .arguments("key:key iterator:integer")
         .complexity("O(1) for a chunk of up to 1 MiB");
@@ -207,7 +202,24 @@ async fn add(call: &mut Call<'_>, repeats: Repeats) -> Outcome {
 
 async fn insert(call: &mut Call<'_>, repeats: Repeats) -> Outcome {
     let Call { args, frontend, .. } = *call;
-    let Insertion { capacity, must_exist, first_item } = Insertion::parse(args)?;
+    let mut capacity = None;
+    let mut must_exist = false;
+    let mut index = 2;
+    while index < args.len() && !args.is(index, "ITEMS") {
+        if args.is(index, "NOCREATE") {
+            must_exist = true;
+        } else {
+            require(args.is(index, "CAPACITY"), UNKNOWN_ARGUMENT)?;
+            index += 1;
+            capacity = Some(integer(args, index, BAD_CAPACITY)?);
+        }
+        index += 1;
+    }
+    if index + 1 >= args.len() {
+        let name = String::from_utf8_lossy(args.at(0)).to_ascii_lowercase();
+        return Err(Refusal::wrong_arity(&name));
+    }
+    let first_item = index + 1;
     let if_absent = || {
         require(!must_exist, NO_FILTER)?;
         let defaults = defaults(frontend);
@@ -224,36 +236,6 @@ async fn insert(call: &mut Call<'_>, repeats: Repeats) -> Outcome {
         }
     }
     filter.commit().await
-}
-
-/// The options of CF.INSERT and CF.INSERTNX.
-struct Insertion {
-    capacity: Option<u64>,
-    must_exist: bool,
-    first_item: usize,
-}
-
-impl Insertion {
-    fn parse(args: Command<'_>) -> Result<Self> {
-        let mut capacity = None;
-        let mut must_exist = false;
-        let mut index = 2;
-        while index < args.len() && !args.is(index, "ITEMS") {
-            if args.is(index, "NOCREATE") {
-                must_exist = true;
-            } else {
-                require(args.is(index, "CAPACITY"), UNKNOWN_ARGUMENT)?;
-                index += 1;
-                capacity = Some(integer(args, index, BAD_CAPACITY)?);
-            }
-            index += 1;
-        }
-        if index + 1 >= args.len() {
-            let name = String::from_utf8_lossy(args.at(0)).to_ascii_lowercase();
-            return Err(Refusal::wrong_arity(&name));
-        }
-        Ok(Self { capacity, must_exist, first_item: index + 1 })
-    }
 }
 
 async fn add_item(
@@ -294,6 +276,7 @@ async fn exist(call: &mut Call<'_>) -> Outcome {
 }
 
 /// Answers for each item.
+/// To a lookup, a key of another type is an empty filter.
 async fn exists(call: &mut Call<'_>) -> Outcome {
     let mut filter = unless_wrong_type(Reader::open(&mut call.db, call.args.at(1)).await)?;
     for item in call.args.from(2) {

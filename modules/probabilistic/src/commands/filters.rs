@@ -1,22 +1,13 @@
 //! What the commands of Bloom and cuckoo filters share.
 
-use ferrokit_module::{Command, Refusal, RefusalKind, Reply, Result};
+use ferrokit_module::replies::unsigned;
+use ferrokit_module::{Command, Refusal, Reply, Result};
 
-use super::replies::unsigned;
 use super::words::integer;
 use crate::Chunk;
 
 pub(super) const UNKNOWN_ARGUMENT: Refusal = Refusal::text("Unknown argument received");
 const BAD_ITERATOR: Refusal = Refusal::text("ERR Second argument must be numeric");
-
-/// To a lookup, a key of another type is an empty filter.
-#[inline]
-pub(super) fn unless_wrong_type<T>(opened: Result<T>) -> Result<Option<T>> {
-    match opened {
-        Err(refusal) if refusal.kind() == RefusalKind::WrongType => Ok(None),
-        opened => opened.map(Some),
-    }
-}
 
 /// The iterator of SCANDUMP and LOADCHUNK.
 pub(super) fn iterator(args: Command<'_>) -> Result<u64> {

@@ -4,7 +4,6 @@ mod bloom;
 mod count_min;
 mod cuckoo;
 mod filters;
-mod replies;
 mod t_digest;
 mod top_k;
 mod words;
@@ -20,7 +19,6 @@ const CREATES: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::LOCKS_ITS
 /// A command that the server runs in a transaction.
 const TRANSACTS: Flags = Flags::WRITE.union(Flags::DENYOOM);
 
-const READ_KEY: Keys = Keys::at(1, Access::READ);
 const NEW_KEY: Keys = Keys::at(1, Access::RW.union(Access::INSERT));
 const CHANGED_KEY: Keys = Keys::at(1, Access::CHANGED);
 /// The reply of such a write tells what the value holds.
@@ -32,6 +30,9 @@ pub(crate) fn declare(module: &mut Module) {
         commands(module);
         for (declaration, _) in &mut module.commands[first..] {
             declaration.group(group).categories(category);
+            if declaration.flags.contains(Flags::READONLY) {
+                declaration.keys(Keys::at(1, Access::READ));
+            }
         }
     };
     declare(bloom::declare, "bf", Categories::BLOOM);

@@ -1,15 +1,15 @@
 //! The `TDIGEST.*` commands.
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
+use ferrokit_module::replies::{double, figures};
 use ferrokit_module::{
-    Access, Call, Command, Flags, Keys, Module, Outcome, Refusal, Reply, Result,
+    Access, Call, Command, Flags, Keys, Module, Outcome, Refusal, Reply, Result, require,
 };
 use smallvec::SmallVec;
 
-use super::replies::{double, figures};
 use super::words::{float, integer};
-use super::{ADDS, CHANGED_KEY, CREATES, NEW_KEY, READ_KEY, READS, TRANSACTS};
-use crate::errors::{NO_COMPRESSION, NO_DIGESTS, require};
+use super::{ADDS, CHANGED_KEY, CREATES, NEW_KEY, READS, TRANSACTS};
+use crate::errors::{NO_COMPRESSION, NO_DIGESTS};
 use crate::t_digest::{self, DEFAULT_COMPRESSION, Distribution, Info, MergeOptions};
 
 const WRONG_KEYWORD: Refusal = Refusal::text("ERR T-Digest: wrong keyword");
@@ -125,7 +125,6 @@ fn declare_reads(module: &mut Module) {
         module
             .command(name, AtLeast(3), async move |call| estimate_each(call, estimate).await)
             .flags(READS)
-            .keys(READ_KEY)
             .summary(summary)
             .arguments(arguments)
             .complexity(ESTIMATING);
@@ -133,28 +132,24 @@ fn declare_reads(module: &mut Module) {
     module
         .command("tdigest.trimmed_mean", Exactly(4), trimmed_mean)
         .flags(READS)
-        .keys(READ_KEY)
         .summary("Estimates the mean of the observations between two quantiles of a t-digest.")
         .arguments("key:key low_cut_quantile:double high_cut_quantile:double")
         .complexity("O(C*log(C)) for the compression C");
     module
         .command("tdigest.min", Exactly(2), async |call| extreme(call, |info| info.min).await)
         .flags(READS | Flags::FAST)
-        .keys(READ_KEY)
         .summary("Returns the lowest observation of a t-digest.")
         .arguments("key:key")
         .complexity("O(1)");
     module
         .command("tdigest.max", Exactly(2), async |call| extreme(call, |info| info.max).await)
         .flags(READS | Flags::FAST)
-        .keys(READ_KEY)
         .summary("Returns the highest observation of a t-digest.")
         .arguments("key:key")
         .complexity("O(1)");
     module
         .command("tdigest.info", Exactly(2), info)
         .flags(READS)
-        .keys(READ_KEY)
         .summary("Describes a t-digest.")
         .arguments("key:key")
         .complexity("O(1)");

@@ -1,12 +1,12 @@
 //! The `TOPK.*` commands.
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
-use ferrokit_module::{Call, Command, Flags, Module, Outcome, Refusal, Result};
+use ferrokit_module::replies::{boolean, double};
+use ferrokit_module::{Call, Command, Flags, Module, Outcome, Refusal, Result, require};
 
-use super::replies::{boolean, double};
 use super::words::{float, integer};
-use super::{ADDS, CREATES, NEW_KEY, READ_KEY, READS, SHOWN_KEY};
-use crate::errors::{TOP_K_COUNT, TOP_K_DECAY, TOP_K_DEPTH, TOP_K_INCREMENT, TOP_K_WIDTH, require};
+use super::{ADDS, CREATES, NEW_KEY, READS, SHOWN_KEY};
+use crate::errors::{TOP_K_COUNT, TOP_K_DECAY, TOP_K_DEPTH, TOP_K_INCREMENT, TOP_K_WIDTH};
 use crate::top_k::{self, INCREMENT_MAX, Options, Reader, Writer};
 
 const NOT_WITH_COUNT: Refusal = Refusal::text("WITHCOUNT keyword expected");
@@ -38,28 +38,24 @@ pub(super) fn declare(module: &mut Module) {
     module
         .command("topk.query", AtLeast(3), query)
         .flags(READS)
-        .keys(READ_KEY)
         .summary("Tells for each item whether it is among the top k.")
         .arguments("key:key item:string...")
         .complexity("O(1) for each item");
     module
         .command("topk.count", AtLeast(3), count)
         .flags(READS)
-        .keys(READ_KEY)
         .summary("Estimates the counts of items in a top-k sketch.")
         .arguments("key:key item:string...")
         .complexity("O(D) for each item, with the depth D");
     module
         .command("topk.list", AtLeast(2), list)
         .flags(READS)
-        .keys(READ_KEY)
         .summary("Lists the top k items, the most frequent first.")
         .arguments("key:key [withcount=WITHCOUNT]")
         .complexity("O(K*log(K))");
     module
         .command("topk.info", Exactly(2), info)
         .flags(READS | Flags::FAST)
-        .keys(READ_KEY)
         .summary("Describes a top-k sketch.")
         .arguments("key:key")
         .complexity("O(1)");

@@ -10,14 +10,14 @@ mod transfer;
 
 use ferrokit_module::changes::{Item, Steps};
 use ferrokit_module::types::{ValueReader, ValueWriter};
-use ferrokit_module::{Db, Result};
+use ferrokit_module::{Db, Result, require};
 
 use self::buckets::Probe;
 use self::state::State;
 pub(crate) use self::transfer::fuzz;
 pub use self::transfer::{CuckooFilter, load_chunk};
 use crate::Added;
-use crate::errors::{FILTER_EXISTS, NO_CUCKOO_FILTER, require};
+use crate::errors::{FILTER_EXISTS, NO_CUCKOO_FILTER};
 use crate::steps::add_words;
 
 /// The largest [expansion](Options::expansion).

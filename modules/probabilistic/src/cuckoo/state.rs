@@ -1,11 +1,11 @@
 //! [`State`]: the settings and the counts of a filter, and where its sub-filters lie.
 
-use ferrokit_module::Result;
 use ferrokit_module::types::ValueReader;
+use ferrokit_module::{Result, require};
 
 use super::{EXPANSION_MAX, Info, Options};
 use crate::array::{Array, STRIPE_BYTES};
-use crate::errors::{CUCKOO_CAPACITY, DAMAGED, TOO_LARGE, out_of_range, require};
+use crate::errors::{CUCKOO_CAPACITY, DAMAGED, TOO_LARGE, out_of_range};
 use crate::fields::{Fields, Record, state_fields};
 
 /// Sub-filters of one size have an item in the same two buckets. So this many of them share their

@@ -3,13 +3,13 @@
 use ferrokit_module::types::{
     PayloadReader, PayloadWriter, StepWriter, TypeName, ValueReader, ValueType, ValueWriter,
 };
-use ferrokit_module::{Db, Result};
+use ferrokit_module::{Db, Result, require};
 
 use super::Reader;
 use super::buckets::Probe;
 use super::state::State;
 use crate::chunks::{self, Chunk, HEADER};
-use crate::errors::{BAD_CHUNK, FOREIGN_PAYLOAD, NO_FILTER, require};
+use crate::errors::{BAD_CHUNK, FOREIGN_PAYLOAD, NO_FILTER};
 use crate::fields::{Fields, Record};
 use crate::payload::{self, MALFORMED, number};
 

@@ -1,10 +1,10 @@
 //! [`Distribution`]: the estimates that follow from the centroids.
 
-use ferrokit_module::Result;
+use ferrokit_module::{Result, require};
 
 use super::centroids::{Centroid, interpolate};
 use super::stored::Info;
-use crate::errors::{CUT_ORDER, CUT_RANGE, QUANTILE_RANGE, require};
+use crate::errors::{CUT_ORDER, CUT_RANGE, QUANTILE_RANGE};
 
 /// The observations of a digest in ascending order, as a line from position to value.
 ///

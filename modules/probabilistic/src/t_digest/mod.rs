@@ -9,13 +9,13 @@ mod stored;
 mod transfer;
 
 use ferrokit_module::changes::Item;
-use ferrokit_module::{Db, End, Result};
+use ferrokit_module::{Db, End, Result, require};
 
 use self::centroids::Centroid;
 pub use self::distribution::Distribution;
 pub use self::stored::Info;
 pub use self::transfer::TDigest;
-use crate::errors::{DIGEST_EXISTS, NO_DIGESTS, NOT_FINITE, require};
+use crate::errors::{DIGEST_EXISTS, NO_DIGESTS, NOT_FINITE};
 use crate::steps::{add_words, text_of};
 
 /// The compression of Redis' digests, unless another one is named.

@@ -4,13 +4,11 @@
 use std::ops::ControlFlow;
 
 use ferrokit_module::types::{ValueReader, ValueWriter};
-use ferrokit_module::{End, Result, pace};
+use ferrokit_module::{End, Result, pace, require};
 
 use super::COMPRESSION_MAX;
 use super::centroids::{self, Centroid};
-use crate::errors::{
-    DAMAGED, NO_COMPRESSION, NO_DIGEST, WEIGHT_OVERFLOW, compression_above, require,
-};
+use crate::errors::{DAMAGED, NO_COMPRESSION, NO_DIGEST, WEIGHT_OVERFLOW, compression_above};
 use crate::fields::{Fields, Record, state_fields};
 
 /// So that each rank fits a reply.

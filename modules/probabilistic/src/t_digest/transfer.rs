@@ -1,11 +1,11 @@
 //! [`TDigest`]: the type of values, with what RESTORE does.
 
 use ferrokit_module::types::{PayloadReader, TypeName, ValueType, ValueWriter};
-use ferrokit_module::{Refusal, Result};
+use ferrokit_module::{Refusal, Result, require};
 
 use super::centroids::Centroid;
 use super::stored::{self, Info};
-use crate::errors::{FOREIGN_PAYLOAD, require};
+use crate::errors::FOREIGN_PAYLOAD;
 use crate::payload::{self, MALFORMED};
 
 const REDIS_VERSION: u16 = 0;

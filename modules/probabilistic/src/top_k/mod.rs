@@ -9,13 +9,13 @@ mod options;
 mod transfer;
 
 use ferrokit_module::types::{ValueReader, ValueWriter};
-use ferrokit_module::{Db, RefusalKind, Result};
+use ferrokit_module::{Db, Result, require, unless_wrong_type};
 
 use self::draws::Draws;
 pub use self::heap::Entry;
 pub use self::options::{DEPTH_MAX, Options};
 pub use self::transfer::TopK;
-use crate::errors::{TOP_K_EXISTS, TOP_K_INCREMENT, require};
+use crate::errors::{TOP_K_EXISTS, TOP_K_INCREMENT};
 use crate::steps::{add_counted, add_words, text_of};
 
 /// The largest increment, as in Redis. An addition may take a step for each unit.
@@ -27,10 +27,8 @@ pub const INCREMENT_MAX: u32 = 100_000;
 /// The key exists; an option is out of range.
 pub async fn create(db: &mut Db<'_>, key: &[u8], options: &Options) -> Result<()> {
     options.check()?;
-    let mut value = match db.write_value::<TopK>(key).await {
-        Err(refusal) if refusal.kind() == RefusalKind::WrongType => return Err(TOP_K_EXISTS),
-        opened => opened?,
-    };
+    let opened = db.write_value::<TopK>(key).await;
+    let mut value = unless_wrong_type(opened)?.ok_or(TOP_K_EXISTS)?;
     require(!value.exists(), TOP_K_EXISTS)?;
     value.set_state(&options.encode().0);
     value.describe(|steps| {

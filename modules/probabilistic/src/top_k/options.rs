@@ -1,11 +1,11 @@
 //! [`Options`]: the settings of a sketch, which are also its state.
 
-use ferrokit_module::Result;
 use ferrokit_module::types::ValueReader;
+use ferrokit_module::{Result, require};
 
 use crate::array::Array;
 use crate::errors::{
-    DAMAGED, NO_TOP_K, TOO_LARGE, TOP_K_COUNT, TOP_K_DECAY, TOP_K_DEPTH, TOP_K_WIDTH, require,
+    DAMAGED, NO_TOP_K, TOO_LARGE, TOP_K_COUNT, TOP_K_DECAY, TOP_K_DEPTH, TOP_K_WIDTH,
 };
 use crate::fields::{Record, state_fields};
 

@@ -3,11 +3,11 @@
 use ferrokit_module::types::{
     PayloadReader, PayloadWriter, TypeName, ValueReader, ValueType, ValueWriter,
 };
-use ferrokit_module::{Refusal, Result};
+use ferrokit_module::{Refusal, Result, require};
 
 use super::heap::{self, Entry};
 use super::options::Options;
-use crate::errors::{FOREIGN_PAYLOAD, require};
+use crate::errors::FOREIGN_PAYLOAD;
 use crate::fields::little_endian;
 use crate::payload::{self, MALFORMED, number};
 
