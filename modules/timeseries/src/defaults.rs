@@ -3,7 +3,6 @@
 //! A series stores its settings and rules. So it does not change with the parameters, and a replica
 //! needs none of them.
 
-use std::str::FromStr;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use ferrokit_module::Module;
@@ -36,11 +35,7 @@ type Current = Arc<RwLock<Arc<Defaults>>>;
 
 pub(crate) fn install(module: &mut Module) {
     let current = Current::default();
-    let attached = Arc::clone(&current);
-    module.setup(async move |store| {
-        store.attach(attached);
-        Ok(())
-    });
+    module.attach(Arc::clone(&current));
     module.configure = Some(Box::new(move |parameter| {
         let defaults = Arc::new(Defaults::read(parameter));
         *current.write().unwrap_or_else(PoisonError::into_inner) = defaults;
@@ -65,12 +60,12 @@ impl Defaults {
         let builtin = Settings::default();
         let policy = text("ts-duplicate-policy");
         let settings = Settings {
-            retention: number_or(&text("ts-retention-policy"), builtin.retention),
-            chunk_size: number_or(&text("ts-chunk-size-bytes"), builtin.chunk_size),
+            retention: text("ts-retention-policy").parse().unwrap_or(builtin.retention),
+            chunk_size: text("ts-chunk-size-bytes").parse().unwrap_or(builtin.chunk_size),
             duplicate_policy: DuplicatePolicy::ALL.into_iter().find(|it| it.name() == policy),
             ignore: Ignore {
-                max_time_diff: number_or(&text("ts-ignore-max-time-diff"), 0),
-                max_value_diff: number_or(&text("ts-ignore-max-val-diff"), 0.0),
+                max_time_diff: text("ts-ignore-max-time-diff").parse().unwrap_or(0),
+                max_value_diff: text("ts-ignore-max-val-diff").parse().unwrap_or(0.0),
             },
             ..builtin
         };
@@ -114,10 +109,6 @@ impl Compaction {
         };
         [source, suffix.as_bytes()].concat()
     }
-}
-
-fn number_or<T: FromStr>(text: &str, default: T) -> T {
-    text.parse().unwrap_or(default)
 }
 
 fn millis(time: &str) -> Option<u64> {

@@ -1,7 +1,5 @@
 //! The refusals of operations, by their cause. Clients match some of these texts.
 
-use ferrokit_module::Refusal;
-
 ferrokit_module::refusals! {
     NoSuchSeries {
         NO_SUCH_KEY = "ERR TSDB: the key does not exist";
@@ -75,8 +73,3 @@ macro_rules! request_refusals {
     };
 }
 pub(crate) use request_refusals;
-
-/// Fails with `refusal` unless a condition holds.
-pub(crate) fn require(holds: bool, refusal: Refusal) -> Result<(), Refusal> {
-    if holds { Ok(()) } else { Err(refusal) }
-}

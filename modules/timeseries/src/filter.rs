@@ -6,10 +6,10 @@
 //!
 //! A value, or a whole list, may stand in single or double quotes. The grammar has no nesting.
 
-use ferrokit_module::Result;
+use ferrokit_module::{Result, require};
 use ferrokit_primitives::sort;
 
-use crate::errors::{self, require};
+use crate::errors;
 use crate::labels::Labels;
 
 /// All are tried on a series without a pause.

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 use std::fmt;
 
-use ferrokit_module::Result;
+use ferrokit_module::{Result, require};
 
-use crate::errors::{self, require};
+use crate::errors;
 use crate::fields::{Fields, Put};
 
 const BYTES_MAX: usize = 64 << 10;

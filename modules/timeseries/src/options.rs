@@ -1,8 +1,8 @@
 //! The [`Settings`] of a series, and the [`Options`] that change them.
 
-use ferrokit_module::Result;
+use ferrokit_module::{Result, require};
 
-use crate::errors::{self, require};
+use crate::errors;
 use crate::labels::Labels;
 use crate::sample::TIMESTAMP_MAX;
 

@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use ferrokit_module::Result;
+use ferrokit_module::{Result, require};
 
-use crate::errors::{self, require};
+use crate::errors;
 use crate::sample::TIMESTAMP_MAX;
 
 /// A division of time into equal parts.

@@ -11,11 +11,11 @@ mod numbers;
 #[cfg(test)]
 mod tests;
 
-use ferrokit_module::Result;
+use ferrokit_module::{Result, require};
 
 pub(crate) use self::bits::BitReader;
 pub(crate) use self::coder::Coder;
-use crate::errors::{DAMAGED, require};
+use crate::errors::DAMAGED;
 use crate::fields::{Fields, Put};
 use crate::options::{Encoding, Settings};
 use crate::sample::Sample;

@@ -1,10 +1,10 @@
 //! [`RangeRequest`]: the range and the options that all range commands share.
 
-use ferrokit_module::Result;
+use ferrokit_module::{Result, require};
 
 use super::words::{Words, aggregator, is, unsigned};
 use crate::aggregate::{Aggregator, Buckets};
-use crate::errors::{self, request_refusals, require};
+use crate::errors::{self, request_refusals};
 use crate::read::{Aggregation, BucketTimestamp, Query};
 
 request_refusals! {
@@ -31,6 +31,7 @@ pub(super) const KEYWORDS: [&str; 8] = [
     "EMPTY",
 ];
 
+#[derive(Default)]
 pub(super) struct RangeRequest {
     query: Query,
     has_open_start: bool,
@@ -51,17 +52,8 @@ impl RangeRequest {
         let from = words.start_of_range()?;
         let has_open_end = words.peek() == Some(b"+");
         let to = words.end_of_range()?;
-        Ok(Self {
-            query: Query { from, to, is_reversed, ..Query::default() },
-            has_open_start,
-            has_open_end,
-            lists,
-            aggregators: Vec::new(),
-            duration: 0,
-            alignment: None,
-            timestamp: None,
-            reports_empty: false,
-        })
+        let query = Query { from, to, is_reversed, ..Query::default() };
+        Ok(Self { query, has_open_start, has_open_end, lists, ..Self::default() })
     }
 
     /// Takes the ends of the range and all options.

@@ -1,11 +1,12 @@
 //! The handlers of the commands that read the series that they name.
 
-use ferrokit_module::{Call, Outcome, Reply};
+use ferrokit_module::replies::unsigned;
+use ferrokit_module::{Call, Outcome, Reply, require};
 
 use super::range_request::RangeRequest;
-use super::replies::{self, Values, entries, entry, unsigned};
+use super::replies::{self, Values, entries, entry};
 use super::words::Words;
-use crate::errors::{request_refusals, require};
+use crate::errors::request_refusals;
 use crate::read::{self, Budget, ChunkInfo, Info, Pacer, join, range_within};
 
 request_refusals! {

@@ -1,5 +1,6 @@
 //! The parts that several replies have.
 
+use ferrokit_module::replies::unsigned;
 use ferrokit_module::text::push_score;
 use ferrokit_module::{Protocol, Reply};
 
@@ -8,12 +9,6 @@ use crate::sample::Sample;
 
 pub(super) fn is_resp3(reply: &Reply) -> bool {
     reply.protocol() == Protocol::Resp3
-}
-
-/// A timestamp or a count.
-#[inline]
-pub(super) fn unsigned(reply: &mut Reply, number: u64) {
-    reply.integer(number.try_into().unwrap_or(i64::MAX));
 }
 
 /// Writes the values of samples: a double in RESP3, and a simple string in RESP2.

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use ferrokit_module::{Call, Outcome, Result};
+use ferrokit_module::{Call, Outcome, Result, require};
 
 use super::range_request::count;
 use super::replies::Values;
 use super::words::Words;
-use crate::errors::{request_refusals, require};
+use crate::errors::request_refusals;
 use crate::read::{self, Query, Rows};
 
 request_refusals! {

@@ -1,12 +1,12 @@
 //! The handlers of the commands that write.
 
-use ferrokit_module::{Access, Call, Frontend, Outcome, Refusal, Result};
+use ferrokit_module::replies::unsigned;
+use ferrokit_module::{Access, Call, Frontend, Outcome, Refusal, Result, require};
 
-use super::replies::unsigned;
 use super::settings::{options, policy};
 use super::words::{Words, aggregator};
 use crate::aggregate::Buckets;
-use crate::errors::{self, require};
+use crate::errors;
 use crate::options::Options;
 use crate::write::{self, Change, Write};
 

@@ -3,9 +3,9 @@
 //! The postings have every series, and may have keys that hold none any more. All progress lies in the
 //! index, so a query that is cancelled loses nothing.
 
-use ferrokit_module::failure::{skipping_damage, unless_damaged};
+use ferrokit_module::failure::unless_damaged;
 use ferrokit_module::follow::Follower;
-use ferrokit_module::store::{ClientId, Entry, KeyspaceId, Store, SweepCursor, Tally};
+use ferrokit_module::store::{ClientId, KeyspaceId, Store, SweepCursor, Tally, sweep_type};
 use ferrokit_module::types::{KeyType, ValueType};
 use ferrokit_module::{Db, Result};
 
@@ -14,7 +14,6 @@ use crate::labels::Labels;
 use crate::stored::{TimeSeries, labels_of, open_if_series};
 
 const SERIES: KeyType = KeyType::Module(TimeSeries::NAME);
-const SWEPT_AT_ONCE: usize = 256;
 /// The follower misses a series that expires, is evicted or is overwritten. For each new series, so
 /// many older ones are read again. Then such keys cannot pile up.
 const AUDITS_PER_SERIES: usize = 2;
@@ -50,7 +49,8 @@ impl Index {
         let mut tally = Tally::default();
         let mut db = store.db(self.database, ClientId::default(), &mut tally).unnoticed();
         while let Some(cursor) = &self.sweep {
-            self.sweep = sweep_step(&mut db, cursor, &mut self.unread).await?;
+            let mut keep = |key: &[u8]| self.unread.push(key.into());
+            self.sweep = sweep_type(&mut db, TimeSeries::NAME, cursor, &mut keep).await?;
             self.read_keys(&mut db).await?;
         }
         self.unread.extend(self.follower.take(usize::MAX));
@@ -78,22 +78,6 @@ impl Index {
         self.unread = Vec::new();
         Ok(added)
     }
-}
-
-/// Adds the keys of some series, and returns the cursor to go on from.
-pub(super) async fn sweep_step(
-    db: &mut Db<'_>,
-    cursor: &SweepCursor,
-    keys: &mut Vec<Box<[u8]>>,
-) -> Result<Option<SweepCursor>> {
-    let mut visit = |key: &[u8], entry: Entry<'_>| {
-        if KeyType::of(entry.value) == SERIES {
-            keys.push(key.into());
-        }
-    };
-    let swept = skipping_damage(db.sweep(cursor, SWEPT_AT_ONCE, &mut visit)).await.0?;
-    db.store().pause().await;
-    Ok(swept.next)
 }
 
 /// There are none unless the key holds a series that can be read.

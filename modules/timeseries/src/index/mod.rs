@@ -12,11 +12,13 @@ use std::time::Duration;
 
 use async_lock::Mutex;
 use ferrokit_module::failure::ErrorKind;
-use ferrokit_module::store::{KeyspaceId, Store, SweepCursor};
+use ferrokit_module::store::{KeyspaceId, Store, SweepCursor, sweep_type};
+use ferrokit_module::types::ValueType;
 use ferrokit_module::{Db, Job, Module, Refusal, Result};
 
-use self::database::{Index, sweep_step};
+use self::database::Index;
 pub(crate) use self::postings::Key;
+use crate::TimeSeries;
 use crate::filter::Filter;
 use crate::labels::Labels;
 use crate::read::{Budget, Wanted, read_if_matching};
@@ -103,9 +105,8 @@ async fn all_series(db: &mut Db<'_>) -> Result<BTreeSet<Key>> {
     let mut keys = BTreeSet::new();
     let mut next = Some(SweepCursor::start());
     while let Some(cursor) = next {
-        let mut found = Vec::new();
-        next = sweep_step(db, &cursor, &mut found).await?;
-        keys.extend(found.into_iter().map(Key::from));
+        let mut keep = |key: &[u8]| _ = keys.insert(key.into());
+        next = sweep_type(db, TimeSeries::NAME, &cursor, &mut keep).await?;
     }
     Ok(keys)
 }

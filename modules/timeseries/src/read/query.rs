@@ -2,10 +2,10 @@
 
 use std::ops::RangeInclusive;
 
-use ferrokit_module::{End, Result};
+use ferrokit_module::{End, Result, require};
 
 use crate::aggregate::{Aggregator, Bucket, Buckets};
-use crate::errors::{TOO_MANY_VALUES, require};
+use crate::errors::TOO_MANY_VALUES;
 use crate::sample::{Sample, TIMESTAMP_MAX};
 use crate::stored::Selection;
 

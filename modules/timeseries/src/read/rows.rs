@@ -2,11 +2,11 @@
 
 use std::ops::RangeInclusive;
 
-use ferrokit_module::{End, Result};
+use ferrokit_module::{End, Result, require};
 
 use super::query::{Aggregation, Budget, Query, Rows};
 use crate::aggregate::{Aggregator, Bucket, Neighbours};
-use crate::errors::{BAD_AGGREGATORS, require};
+use crate::errors::BAD_AGGREGATORS;
 use crate::sample::Sample;
 use crate::stored::{Cursor, Series};
 

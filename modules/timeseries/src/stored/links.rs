@@ -39,6 +39,11 @@ pub(crate) struct Links {
 }
 
 impl Rule {
+    pub(crate) fn new(destination: Link, aggregator: Aggregator, buckets: Buckets) -> Self {
+        let summary = Summary::default();
+        Self { destination, aggregator, buckets, since: 0, before: None, summary }
+    }
+
     /// The sample of a bucket in the destination, if it gets one.
     pub(crate) fn downsample(
         &self,

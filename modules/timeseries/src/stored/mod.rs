@@ -17,7 +17,7 @@ mod value_type;
 mod writer;
 
 use ferrokit_module::types::ValueReader;
-use ferrokit_module::{Db, RefusalKind, Result};
+use ferrokit_module::{Db, Result, unless_wrong_type};
 
 pub(crate) use self::cursor::{Cursor, Selection, Series};
 pub(crate) use self::header::{Header, StateParts};
@@ -40,11 +40,7 @@ pub(crate) async fn open_if_series<'c>(
     db: &'c mut Db<'_>,
     key: &'c [u8],
 ) -> Result<Option<ValueReader<'c>>> {
-    match db.read_value::<TimeSeries>(key).await {
-        Ok(value) => Ok(Some(value).filter(ValueReader::exists)),
-        Err(refusal) if refusal.kind() == RefusalKind::WrongType => Ok(None),
-        Err(refusal) => Err(refusal),
-    }
+    Ok(unless_wrong_type(db.read_value::<TimeSeries>(key).await)?.filter(ValueReader::exists))
 }
 
 /// The state of the series under a key, if there is one. That is one read of the engine, so the key

@@ -4,13 +4,13 @@
 //! state = header links (a string) buffer
 //! ```
 
-use ferrokit_module::Result;
 use ferrokit_module::types::{ValueReader, ValueWriter};
+use ferrokit_module::{Result, require};
 
 use super::header::{Header, StateParts};
 use super::links::Links;
 use crate::chunk::OpenChunk;
-use crate::errors::{DAMAGED, NO_SUCH_KEY, require};
+use crate::errors::{DAMAGED, NO_SUCH_KEY};
 use crate::fields::Put;
 use crate::options::Settings;
 use crate::sample::Sample;

@@ -5,7 +5,7 @@ use ferrokit_module::types::{
     DumpError, LinkedValue, PayloadReader, StepWriter, TypeName, ValueReader, ValueType,
     ValueWriter,
 };
-use ferrokit_module::{Result, pace};
+use ferrokit_module::{Result, pace, require};
 
 use super::import::{self, import};
 use super::links::Links;
@@ -13,7 +13,7 @@ use super::state::State;
 use super::tree::visit_chunks;
 use super::{labels_of, steps};
 use crate::chunk::{Chunk, Coder};
-use crate::errors::{DAMAGED, require};
+use crate::errors::DAMAGED;
 
 /// RESTORE decodes so many chunks between two pauses.
 const CHECKED_AT_ONCE: usize = 16;

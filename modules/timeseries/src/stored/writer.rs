@@ -19,7 +19,7 @@ use crate::sample::Sample;
 
 /// A series whose key is locked.
 pub(crate) struct Writer<'c> {
-    value: ValueWriter<'c>,
+    pub(crate) value: ValueWriter<'c>,
     pub(crate) state: State,
 }
 
@@ -65,20 +65,6 @@ impl<'c> Writer<'c> {
             self.value.describe(add);
             self.value.mark_modified();
         }
-    }
-
-    /// Declares that feeds need no more than the steps that are described.
-    pub(crate) fn describe_nothing(&mut self) {
-        self.value.describe_nothing();
-    }
-
-    /// Gives feeds the whole series with its rules.
-    pub(crate) fn describe_whole(&mut self) {
-        self.value.describe_whole();
-    }
-
-    pub(crate) fn wants_old_values(&self) -> bool {
-        self.value.wants_old_values()
     }
 
     pub(crate) async fn commit(mut self, event: &'static str) -> Result<()> {

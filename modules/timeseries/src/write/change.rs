@@ -1,9 +1,9 @@
 //! [`Change`]: what a write asks for, and [`Step`]: what that means for a series.
 
-use ferrokit_module::Result;
+use ferrokit_module::{Result, require};
 
 use crate::aggregate::Aggregator;
-use crate::errors::{self, require};
+use crate::errors;
 use crate::options::{DuplicatePolicy, Options};
 use crate::sample::{Sample, TIMESTAMP_MAX};
 use crate::stored::{Header, Links, Rule};

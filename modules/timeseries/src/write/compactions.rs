@@ -1,11 +1,10 @@
 //! [`Compactions`]: the rules and destinations that `ts-compaction-policy` gives a new series.
 
-use ferrokit_module::{Db, Result};
+use ferrokit_module::{Db, Result, require};
 
 use super::apply::Admit;
-use crate::aggregate::Summary;
 use crate::defaults::{Compaction, Defaults};
-use crate::errors::{LONG_RULES, require};
+use crate::errors::LONG_RULES;
 use crate::labels::Labels;
 use crate::options::{Options, Settings};
 use crate::stored::{Link, Links, Rule, TimeSeries, Writer};
@@ -37,14 +36,8 @@ impl Compactions {
                 continue;
             }
             planned.destinations.push((compaction.settings, labels(options, compaction)?));
-            planned.links.rules.push(Rule {
-                destination: Link { id: db.store().env().random.next_u64(), key },
-                aggregator: compaction.aggregator,
-                buckets: compaction.buckets,
-                since: 0,
-                before: None,
-                summary: Summary::default(),
-            });
+            let link = Link { id: db.store().env().random.next_u64(), key };
+            planned.links.rules.push(Rule::new(link, compaction.aggregator, compaction.buckets));
         }
         require(planned.links.encode().len() <= Links::BYTES_MAX, LONG_RULES)?;
         Ok(planned)
@@ -57,7 +50,7 @@ impl Compactions {
             let value = db.write_value::<TimeSeries>(&key).await?;
             let mut writer = Writer::create(value, settings, &options).await?;
             writer.state.links.source = Some(Link { id, key: source.to_vec() });
-            writer.describe_whole();
+            writer.value.describe_whole();
             writer.commit("ts.createrule:dest").await?;
         }
         Ok(())

@@ -3,12 +3,12 @@
 use std::ops::RangeInclusive;
 
 use ferrokit_module::store::Store;
-use ferrokit_module::{End, Result};
+use ferrokit_module::{End, Result, require};
 use ferrokit_primitives::sort;
 
 use super::change::{Step, is_repetition};
 use crate::aggregate::{Aggregator, Bucket, Neighbours, Summary};
-use crate::errors::{BUCKET_EXPIRED, require};
+use crate::errors::BUCKET_EXPIRED;
 use crate::options::{DuplicatePolicy, Ignore};
 use crate::sample::Sample;
 use crate::stored::{Cursor, Rule, Selection, Series, Upsert, Writer, steps};
@@ -34,7 +34,7 @@ impl Performance<'_, '_> {
     /// Returns the result of the change.
     pub(super) async fn perform(&mut self, step: Step) -> Result<u64> {
         // The removal of expired samples needs no step.
-        self.writer.describe_nothing();
+        self.writer.value.describe_nothing();
         match step {
             Step::Ignore(timestamp) => {
                 if let Some(newest) = self.writer.state.header.newest.filter(|_| self.is_by_rule) {
@@ -55,7 +55,7 @@ impl Performance<'_, '_> {
     #[inline]
     fn describe(&mut self, sample: Sample, old: Option<f64>) {
         let header = self.writer.state.header;
-        let old = old.filter(|_| self.writer.wants_old_values());
+        let old = old.filter(|_| self.writer.value.wants_old_values());
         self.writer.describe(|out| {
             let ignore = header.settings.ignore;
             // Another policy of the request has let it pass.
@@ -137,7 +137,7 @@ impl Performance<'_, '_> {
         if removed == 0 {
             return Ok(0);
         }
-        let omits_old_values = self.writer.wants_old_values();
+        let omits_old_values = self.writer.value.wants_old_values();
         self.writer.describe(|out| steps::remove(out, &(from..=to), omits_old_values));
         for index in 0..self.rules().len() {
             let buckets = self.rules()[index].buckets;

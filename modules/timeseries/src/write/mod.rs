@@ -7,13 +7,13 @@ mod downsample;
 mod in_place;
 mod rules;
 
-use ferrokit_module::{Db, Result};
+use ferrokit_module::{Db, Result, require};
 
 pub use self::apply::{Admit, any_key, apply, apply_all};
 pub use self::change::{Change, Write};
 pub use self::rules::{create_rule, delete_rule};
 use crate::defaults::Defaults;
-use crate::errors::{FIXED_ENCODING, KEY_EXISTS, require};
+use crate::errors::{FIXED_ENCODING, KEY_EXISTS};
 use crate::options::Options;
 use crate::stored::{TimeSeries, Writer, steps};
 

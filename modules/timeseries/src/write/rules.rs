@@ -1,10 +1,10 @@
 //! Makes and ends the rules that downsample one series into another.
 
 use ferrokit_module::changes::Steps;
-use ferrokit_module::{Db, Result};
+use ferrokit_module::{Db, Result, require};
 
-use crate::aggregate::{Aggregator, Buckets, Summary};
-use crate::errors::{self, require};
+use crate::aggregate::{Aggregator, Buckets};
+use crate::errors;
 use crate::stored::{Link, Links, Rule, State, TimeSeries, Writer, drop_stale_links, steps};
 
 /// TS.CREATERULE: from now on, each bucket of `source` that closes adds a sample to `destination`.
@@ -29,14 +29,8 @@ pub async fn create_rule(
     require(of_source.links.source.is_none(), errors::SOURCE_IS_DESTINATION)?;
     require(of_destination.source.is_none(), errors::DESTINATION_IS_TAKEN)?;
     require(of_destination.rules.is_empty(), errors::DESTINATION_IS_SOURCE)?;
-    let rule = Rule {
-        destination: Link { id, key: destination.to_vec() },
-        aggregator,
-        buckets,
-        since: of_source.header.newest.map_or(0, |newest| newest.timestamp + 1),
-        before: None,
-        summary: Summary::default(),
-    };
+    let mut rule = Rule::new(Link { id, key: destination.to_vec() }, aggregator, buckets);
+    rule.since = of_source.header.newest.map_or(0, |newest| newest.timestamp + 1);
     of_source.links.rules.push(rule.clone());
     of_destination.source = Some(Link { id, key: source.to_vec() });
     for links in [&of_source.links, &of_destination] {

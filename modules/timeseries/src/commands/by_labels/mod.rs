@@ -4,12 +4,12 @@ mod found;
 mod request;
 mod results;
 
-use ferrokit_module::{Access, Call, Outcome, Reach, Refusal, Reply, Result};
+use ferrokit_module::{Access, Call, Outcome, Reach, Refusal, Reply, Result, require};
 
 use self::found::Found;
 pub(super) use self::request::Request;
 use self::results::Results;
-use crate::errors::{request_refusals, require};
+use crate::errors::request_refusals;
 use crate::fields::Fields;
 use crate::index::{candidates, doubt};
 use crate::read::{Budget, Pacer, Wanted, read_if_matching};

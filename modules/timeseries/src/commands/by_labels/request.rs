@@ -1,11 +1,11 @@
 //! [`Request`]: a query by labels.
 
-use ferrokit_module::{Command, Result};
+use ferrokit_module::{Command, Result, require};
 
 use crate::aggregate::Aggregator;
 use crate::commands::range_request::{KEYWORDS, RangeRequest};
 use crate::commands::words::{Words, aggregator};
-use crate::errors::{request_refusals, require};
+use crate::errors::request_refusals;
 use crate::filter::Filter;
 use crate::read::{Query, Wanted};
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ferrokit_module::replies::strings;
 use ferrokit_module::{Reply, Result};
 use ferrokit_primitives::sort;
 
@@ -140,6 +141,5 @@ impl Shown {
 fn describe(reply: &mut Reply, name: &str, list: &[impl AsRef<[u8]>]) {
     reply.map(1);
     reply.bulk(name.as_bytes());
-    reply.array(list.len());
-    list.iter().for_each(|it| reply.bulk(it.as_ref()));
+    strings(reply, list);
 }

@@ -22,6 +22,7 @@ pub(super) struct ForeignChunk<'a> {
 }
 
 /// The decoder of a compressed chunk.
+#[derive(Default)]
 struct Gorilla {
     /// The last sample that was decoded. The header has the first one.
     timestamp: u64,
@@ -81,15 +82,7 @@ impl<'a> ForeignChunk<'a> {
 
 impl Gorilla {
     fn new(timestamp: u64, value: u64, end: (u64, u64)) -> Self {
-        Self {
-            timestamp,
-            value,
-            is_begun: false,
-            interval: 0,
-            window_bits: 0,
-            window_shift: 0,
-            end,
-        }
+        Self { timestamp, value, end, ..Self::default() }
     }
 
     fn take(&mut self, bits: &mut BitReader<'_>) -> Result<(u64, u64)> {

@@ -3,8 +3,8 @@
 mod chunks;
 mod rules;
 
-use ferrokit_module::Result;
 use ferrokit_module::types::{DumpError, PayloadItem, PayloadReader, ValueWriter};
+use ferrokit_module::{Result, require};
 use ferrokit_primitives::pace::Pacer;
 
 use self::chunks::ForeignChunk;
@@ -12,7 +12,7 @@ use self::rules::ForeignRule;
 use super::LABELS;
 use super::links::{Link, Links};
 use super::state::State;
-use crate::errors::{FOREIGN_CHAIN, LONG_LABELS, LONG_RULES, require};
+use crate::errors::{FOREIGN_CHAIN, LONG_LABELS, LONG_RULES};
 use crate::labels::Labels;
 use crate::options::{DuplicatePolicy, Encoding, Ignore, Settings};
 use crate::sample::{Sample, TIMESTAMP_MAX};

@@ -4,7 +4,7 @@ use ferrokit_module::Result;
 use ferrokit_module::types::PayloadReader;
 
 use super::Number::{self, Double, Integer};
-use crate::aggregate::{Aggregator, Buckets, Summary};
+use crate::aggregate::{Aggregator, Buckets};
 use crate::errors::FOREIGN_AGGREGATOR;
 use crate::sample::{Sample, TIMESTAMP_MAX};
 use crate::stored::{Link, Rule};
@@ -51,8 +51,7 @@ impl ForeignRule {
         let open = buckets.of(newest.min(TIMESTAMP_MAX));
         let start = (payload.unsigned()? <= newest).then_some(open.start);
         let destination = Link { id: id_for(&key), key };
-        let summary = Summary::default();
-        let rule = Rule { destination, aggregator, buckets, since: 0, before: None, summary };
+        let rule = Rule::new(destination, aggregator, buckets);
         Ok(Self { rule, start, figures: Vec::new() })
     }
 
