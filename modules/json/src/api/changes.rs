@@ -12,6 +12,8 @@ use crate::value::packed::tag;
 use crate::{Arithmetic, Json, Kind, Number, Path, Value};
 
 /// What a function does to each value that its path selects.
+///
+/// With an async closure in its place, the compiler cannot prove that the futures are `Send`.
 trait Change: Send {
     type Outcome: Send;
     /// The values that it applies to.

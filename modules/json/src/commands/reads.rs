@@ -1,6 +1,7 @@
 //! The handlers of the commands that read.
 
-use ferrokit_module::{Call, Outcome, Protocol, Refusal, RefusalKind, Reply};
+use ferrokit_module::replies::strings;
+use ferrokit_module::{Call, Outcome, Protocol, Refusal, Reply, unless_wrong_type};
 use smallvec::SmallVec;
 
 use super::formats::{Format, is_format_option};
@@ -72,10 +73,7 @@ pub(super) async fn get_many(call: &mut Call<'_>) -> Outcome {
     let path = Path::parse(call.args.at(keys + 1))?;
     call.reply.array(keys);
     for key in call.args.from(1).take(keys) {
-        let text = match text_of(call, key, &path).await {
-            Err(refusal) if refusal.kind() == RefusalKind::WrongType => None,
-            text => text?,
-        };
+        let text = unless_wrong_type(text_of(call, key, &path).await)?.flatten();
         call.reply.bulk_or_null(text.as_deref());
         call.db.store().pause().await;
     }
@@ -124,10 +122,7 @@ pub(super) async fn lengths(call: &mut Call<'_>, kind: Kind) -> Outcome {
 pub(super) async fn names(call: &mut Call<'_>) -> Outcome {
     let path = last_path(call.args, 2)?;
     let names = api::names(&mut call.db, call.args.at(1), &path).await?;
-    reply_or_null(call.reply, &path, Kind::Object, names, |reply, names| {
-        reply.array(names.len());
-        names.iter().for_each(|name| reply.bulk(name.as_bytes()));
-    })
+    reply_or_null(call.reply, &path, Kind::Object, names, |reply, it| strings(reply, &it))
 }
 
 /// A legacy path gives null for an absent key. The commands on objects also do for an absent value.

@@ -14,6 +14,7 @@ use crate::limits::PATH_BYTES_MAX;
 use crate::refusals::{self, PATH_TOO_LONG};
 use crate::value::{Fault, Scanner};
 
+#[derive(Default)]
 pub(super) struct PathParser<'t> {
     pub(super) scanner: Scanner<'t>,
     /// The filters, parentheses and negations around the position.
@@ -71,15 +72,7 @@ impl Query {
 
 impl<'t> PathParser<'t> {
     fn new(text: &'t [u8], is_legacy: bool) -> Self {
-        Self {
-            scanner: Scanner::new(text),
-            depth: 0,
-            is_in_filter: false,
-            is_legacy,
-            patterns: 0,
-            methods: 0,
-            absolute_operands: 0,
-        }
+        Self { scanner: Scanner::new(text), is_legacy, ..Self::default() }
     }
 
     /// Reads a path from its start, as far as it only selects.

@@ -3,7 +3,6 @@
 //! An operand may have several values, or none. A test holds if it does for any pair of them.
 
 use std::cmp::Ordering;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,15 +13,12 @@ use regex::bytes::Regex;
 use super::Selection;
 use crate::limits::PATTERNS_MAX;
 use crate::path::{Comparison, Filter, Operand, Relation, compile_pattern};
-use crate::stored::{self, is_self_contained};
+use crate::stored::{self, Recursive, is_self_contained};
 use crate::value::packed::{self, tag};
 use crate::value::{Kind, Number, ValueRef};
 
 /// Compiling a pattern counts as much as searching so many bytes.
 const COMPILE_BYTES: usize = 2048;
-
-/// The future of a function that calls itself.
-type Recursive<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
 
 impl Selection<'_, '_> {
     pub(super) fn holds<'a>(

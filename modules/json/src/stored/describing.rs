@@ -91,6 +91,7 @@ impl Editor<'_, '_> {
                     self.add_content(target.path, Content::Value(value, old)).await;
                 }
                 Edit::Increment(sum) => self.describe_increment(&target, sum).await?,
+                Edit::Remove if target.value.is_none() => self.writer().describe_nothing(),
                 Edit::Remove => self.describe_removal(&target).await?,
                 Edit::Merge(patch) => self.describe_merge(target, patch).await?,
                 Edit::AppendText(text) => self.add_content(target.path, Content::Text(text)).await,
@@ -121,10 +122,6 @@ impl Editor<'_, '_> {
     }
 
     async fn describe_removal(&mut self, target: &Target) -> Result<()> {
-        if target.value.is_none() {
-            self.writer().describe_nothing();
-            return Ok(());
-        }
         let old = self.old_value(target).await?;
         let mut items = vec![Item::Removed(&target.path)];
         items.extend(old.item(&target.path));

@@ -31,7 +31,7 @@ pub(crate) use self::editor::{Editor, Spot};
 pub(crate) use self::in_place::replace_in_place;
 pub(crate) use self::state::State;
 use self::steps::{Content, Old, ROOT, Splitter};
-pub(crate) use self::whole::{is_self_contained, load, load_into};
+pub(crate) use self::whole::{Recursive, is_self_contained, load, load_into};
 use crate::path::{Step, resolve_index};
 use crate::refusals::{DAMAGED, OLD_PAYLOAD};
 use crate::value::packed::{self, Values, tag};

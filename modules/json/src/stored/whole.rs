@@ -14,7 +14,7 @@ use crate::value::packed::{self, Open, Pairs, Values, tag};
 use crate::value::{Kind, Value};
 
 /// The future of a function that calls itself.
-pub(super) type Recursive<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
+pub(crate) type Recursive<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
 
 /// Whether a stored value has no long part, so that it is a packed value too.
 pub(crate) fn is_self_contained(value: &[u8]) -> bool {

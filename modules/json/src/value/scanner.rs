@@ -7,6 +7,7 @@ use super::Number;
 /// What is wrong at the scanner's position.
 pub(crate) type Fault = &'static str;
 
+#[derive(Default)]
 pub(crate) struct Scanner<'t> {
     pub(crate) text: &'t [u8],
     pub(crate) position: usize,
