@@ -6,10 +6,12 @@
 //! [`replace_file`] has returned, the new content survives every crash.
 //!
 //! One replacement of a name at a time: the caller holds the directory's lock.
+//!
+//! The other operations on paths and whole files that engines share are here too.
 
 use std::sync::Arc;
 
-use ferrokit_engine::{Error, Result};
+use ferrokit_engine::{Error, ErrorKind, Result};
 
 use crate::fs::{File, Fs, OpenMode};
 
@@ -81,9 +83,7 @@ async fn replace(
 ) -> Result<()> {
     let path = join(directory, name);
     let temporary = format!("{path}{suffix}");
-    if fs.exists(&temporary)? {
-        fs.remove_file(&temporary)?;
-    }
+    remove_if_present(fs, &temporary)?;
     let written = async {
         let file = create(&temporary, &path)?;
         file.write_at(0, bytes).await?;
@@ -126,6 +126,35 @@ pub fn remove_temporaries_of(fs: &dyn Fs, directory: &str, names: &[&str]) -> Re
         }
     }
     Ok(())
+}
+
+/// Removes a file, if it exists. Blocks.
+///
+/// # Errors
+/// `Io`.
+pub fn remove_if_present(fs: &dyn Fs, path: &str) -> Result<()> {
+    if fs.exists(path)? { fs.remove_file(path) } else { Ok(()) }
+}
+
+/// Creates a file in place of any that a failed attempt or a crash has left. Blocks.
+///
+/// # Errors
+/// `Io`, `OutOfSpace`.
+pub fn create_anew(fs: &dyn Fs, path: &str) -> Result<Arc<dyn File>> {
+    remove_if_present(fs, path)?;
+    fs.open(path, OpenMode::CreateNew)
+}
+
+/// Links a file. Returns `false` if it has to be copied instead. Blocks.
+///
+/// # Errors
+/// `NotFound`, `OutOfSpace`.
+pub fn try_link(fs: &dyn Fs, from: &str, to: &str) -> Result<bool> {
+    match fs.hard_link(from, to) {
+        // A link cannot cross devices. If anything else is wrong, the copy will report it.
+        Err(error) if matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::Io) => Ok(false),
+        linked => linked.map(|()| true),
+    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A one-shot channel for the result of an I/O operation: the backend sends, a future receives.
+//! A one-shot channel for the result of an I/O operation or a job. A future receives it.
 //!
 //! Either side may be dropped at any point. A dropped [`Completer`] sends an error, so that no
 //! future waits forever. A dropped [`Completion`] discards the result, and the operation still
@@ -32,19 +32,19 @@ impl<T> Slot<T> {
 }
 
 /// Returns a connected pair.
-pub(crate) fn completion<T>() -> (Completer<T>, Completion<T>) {
+pub fn completion<T>() -> (Completer<T>, Completion<T>) {
     let slot = Arc::new(Slot(Mutex::new(State::Open)));
     (Completer { slot: Some(Arc::clone(&slot)) }, Completion { slot })
 }
 
 /// The sending side.
-pub(crate) struct Completer<T> {
+pub struct Completer<T> {
     slot: Option<Arc<Slot<T>>>,
 }
 
 impl<T> Completer<T> {
     /// Stores the result and wakes the waiting task.
-    pub(crate) fn complete(mut self, result: Result<T>) {
+    pub fn complete(mut self, result: Result<T>) {
         self.answer(result);
     }
 
@@ -71,7 +71,7 @@ impl<T> Drop for Completer<T> {
 }
 
 /// The receiving side.
-pub(crate) struct Completion<T> {
+pub struct Completion<T> {
     slot: Arc<Slot<T>>,
 }
 

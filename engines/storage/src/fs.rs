@@ -49,6 +49,9 @@ pub trait Mapping: Deref<Target = [u8]> + Send + Sync {
     fn expect_random_reads(&self) {}
 }
 
+/// A copy in place of a mapping. It does not show later writes to the file.
+impl Mapping for Vec<u8> {}
+
 /// A range of a file, mapped for writing. Bytes written to it have reached the operating system.
 pub trait WriteMapping: Send {
     /// Returns the file offset at which the mapping ends.

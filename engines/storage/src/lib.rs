@@ -21,6 +21,7 @@
 //! | [`lost`] | the files that repairs leave |
 //! | [`DamageLog`] | the damaged blocks that an engine has met |
 //! | [`Notify`] | waiting for a state change |
+//! | [`completion`] | handing one result to a waiting task |
 //! | [`host`] | [`Host`]: environment, files and jobs together |
 //! | [`console`] | output and exit status of the programs that verify and repair stores |
 //! | [`testing`] | the behaviour every [`Fs`] shares, as cases to run |
@@ -32,7 +33,7 @@ mod atomics;
 pub mod background;
 mod bounded_queue;
 pub mod codec;
-mod completion;
+pub mod completion;
 pub mod console;
 mod damage_log;
 mod dir_lock;

@@ -51,3 +51,17 @@ pub fn tells_of_damage(error: &Error) -> bool {
         _ => false,
     }
 }
+
+/// Adds an error to `damage` if it [tells of damage](tells_of_damage), and returns `None` then.
+///
+/// # Errors
+/// Any other error in `result`.
+pub fn as_damage<T>(result: Result<T>, damage: &mut Vec<Error>) -> Result<Option<T>> {
+    match result {
+        Err(error) if tells_of_damage(&error) => {
+            damage.push(error);
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
+}

@@ -19,9 +19,9 @@ use ferrokit_engine::{Env, Result};
 
 use self::file::OnPool;
 use self::pool::Pool;
-use crate::dir_lock::FlockDirLock;
-use crate::fs::{BootId, DirEntry, DirLock, File, Fs, OpenMode};
-use crate::posix::{PosixFile, namespace};
+use crate::fs::File;
+use crate::posix::namespace::PosixFs;
+use crate::posix::{Descriptor, PosixFile};
 
 /// Options of a [`ThreadsFs`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Default for ThreadsOptions {
     }
 }
 
-/// The file system of the machine, on a pool of threads.
+/// The [`Fs`](crate::Fs) of the machine, on a pool of threads.
 pub struct ThreadsFs {
     pool: Arc<Pool>,
     reads_cached_inline: bool,
@@ -59,55 +59,14 @@ impl ThreadsFs {
     }
 }
 
-impl Fs for ThreadsFs {
-    fn backend(&self) -> &'static str {
-        "threads"
+impl PosixFs for ThreadsFs {
+    const BACKEND: &'static str = "threads";
+
+    fn reads_cached_inline(&self) -> bool {
+        self.reads_cached_inline
     }
-    fn boot_id(&self) -> BootId {
-        namespace::boot_id()
-    }
-    fn free_bytes(&self, path: &str) -> Option<u64> {
-        namespace::free_bytes(path)
-    }
-    fn absolute(&self, path: &str) -> Result<String> {
-        namespace::absolute(path)
-    }
-    fn open(&self, path: &str, mode: OpenMode) -> Result<Arc<dyn File>> {
-        let descriptor = namespace::open(path, mode, self.reads_cached_inline)?;
-        Ok(Arc::new(PosixFile::new(descriptor, OnPool(Arc::clone(&self.pool)))))
-    }
-    fn create_like(&self, path: &str, like: &str) -> Result<Arc<dyn File>> {
-        let descriptor = namespace::create_like(path, like, self.reads_cached_inline)?;
-        Ok(Arc::new(PosixFile::new(descriptor, OnPool(Arc::clone(&self.pool)))))
-    }
-    fn create_dir_all(&self, path: &str) -> Result<()> {
-        namespace::create_dir_all(path)
-    }
-    fn list(&self, path: &str) -> Result<Vec<DirEntry>> {
-        namespace::list(path)
-    }
-    fn exists(&self, path: &str) -> Result<bool> {
-        namespace::exists(path)
-    }
-    fn rename(&self, from: &str, to: &str) -> Result<()> {
-        namespace::rename(from, to)
-    }
-    fn hard_link(&self, from: &str, to: &str) -> Result<()> {
-        namespace::hard_link(from, to)
-    }
-    fn remove_file(&self, path: &str) -> Result<()> {
-        namespace::remove_file(path)
-    }
-    fn remove_dir_all(&self, path: &str) -> Result<()> {
-        namespace::remove_dir_all(path)
-    }
-    fn sync_dir(&self, path: &str) -> Result<()> {
-        namespace::sync_dir(path)
-    }
-    fn lock_dir(&self, path: &str) -> Result<Box<dyn DirLock>> {
-        Ok(Box::new(FlockDirLock::acquire(path)?))
-    }
-    fn lock_dir_shared(&self, path: &str) -> Result<Box<dyn DirLock>> {
-        Ok(Box::new(FlockDirLock::acquire_shared(path)?))
+
+    fn file(&self, descriptor: Descriptor) -> Arc<dyn File> {
+        Arc::new(PosixFile::new(descriptor, OnPool(Arc::clone(&self.pool))))
     }
 }

@@ -33,9 +33,9 @@ use ferrokit_engine::{Env, Error, ErrorKind, Result};
 
 use self::file::OnRing;
 use self::shared_ring::SharedRing;
-use crate::dir_lock::FlockDirLock;
-use crate::fs::{BootId, DirEntry, DirLock, File, Fs, OpenMode, ThreadIo};
-use crate::posix::{PosixFile, namespace};
+use crate::fs::{File, ThreadIo};
+use crate::posix::namespace::PosixFs;
+use crate::posix::{Descriptor, PosixFile};
 
 /// Options of a [`UringFs`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl Default for UringOptions {
     }
 }
 
-/// The file system of the machine, through io_uring.
+/// The [`Fs`](crate::Fs) of the machine, through io_uring.
 pub struct UringFs {
     shared: Arc<SharedRing>,
 }
@@ -97,59 +97,18 @@ fn refused(error: std::io::Error) -> Error {
     .with_source(error)
 }
 
-impl Fs for UringFs {
-    fn backend(&self) -> &'static str {
-        "uring"
+impl PosixFs for UringFs {
+    const BACKEND: &'static str = "uring";
+
+    fn reads_cached_inline(&self) -> bool {
+        self.shared.options.reads_cached_inline
     }
-    fn boot_id(&self) -> BootId {
-        namespace::boot_id()
+
+    fn file(&self, descriptor: Descriptor) -> Arc<dyn File> {
+        Arc::new(PosixFile::new(descriptor, OnRing::new(Arc::clone(&self.shared))))
     }
-    fn free_bytes(&self, path: &str) -> Option<u64> {
-        namespace::free_bytes(path)
-    }
-    fn absolute(&self, path: &str) -> Result<String> {
-        namespace::absolute(path)
-    }
-    fn open(&self, path: &str, mode: OpenMode) -> Result<Arc<dyn File>> {
-        let descriptor = namespace::open(path, mode, self.shared.options.reads_cached_inline)?;
-        Ok(Arc::new(PosixFile::new(descriptor, OnRing::new(Arc::clone(&self.shared)))))
-    }
-    fn create_like(&self, path: &str, like: &str) -> Result<Arc<dyn File>> {
-        let reads_cached_inline = self.shared.options.reads_cached_inline;
-        let descriptor = namespace::create_like(path, like, reads_cached_inline)?;
-        Ok(Arc::new(PosixFile::new(descriptor, OnRing::new(Arc::clone(&self.shared)))))
-    }
-    fn create_dir_all(&self, path: &str) -> Result<()> {
-        namespace::create_dir_all(path)
-    }
-    fn list(&self, path: &str) -> Result<Vec<DirEntry>> {
-        namespace::list(path)
-    }
-    fn exists(&self, path: &str) -> Result<bool> {
-        namespace::exists(path)
-    }
-    fn rename(&self, from: &str, to: &str) -> Result<()> {
-        namespace::rename(from, to)
-    }
-    fn hard_link(&self, from: &str, to: &str) -> Result<()> {
-        namespace::hard_link(from, to)
-    }
-    fn remove_file(&self, path: &str) -> Result<()> {
-        namespace::remove_file(path)
-    }
-    fn remove_dir_all(&self, path: &str) -> Result<()> {
-        namespace::remove_dir_all(path)
-    }
-    fn sync_dir(&self, path: &str) -> Result<()> {
-        namespace::sync_dir(path)
-    }
-    fn lock_dir(&self, path: &str) -> Result<Box<dyn DirLock>> {
-        Ok(Box::new(FlockDirLock::acquire(path)?))
-    }
-    fn lock_dir_shared(&self, path: &str) -> Result<Box<dyn DirLock>> {
-        Ok(Box::new(FlockDirLock::acquire_shared(path)?))
-    }
-    fn register_thread(&self) -> Result<Option<Box<dyn ThreadIo>>> {
+
+    fn thread_io(&self) -> Result<Option<Box<dyn ThreadIo>>> {
         Ok(Some(Box::new(ThreadRing::register(&self.shared)?)))
     }
 }

@@ -69,7 +69,7 @@ use ferrokit_engine::{
 };
 
 pub use check::{LogCheck, LogReport};
-pub use feed::{Decode, DecodeDeltas, LogDeltaFeed, LogFeed};
+pub use feed::{Decode, DecodeDeltas, DecodeRecord, LogDeltaFeed, LogFeed};
 pub use history::{Fork, History, HistoryId};
 pub use holding::{HeldLogs, holding_logs};
 pub use reader::LogReader;

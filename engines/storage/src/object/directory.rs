@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ferrokit_engine::{Error, Op, Result};
 
 use super::{Object, ObjectEntry, ObjectTier, Upload, check_name};
-use crate::atomic_file::{TEMPORARY_SUFFIX, join};
+use crate::atomic_file::{TEMPORARY_SUFFIX, join, remove_if_present};
 use crate::fs::{File, Fs, OpenMode};
 
 /// Objects in a directory.
@@ -64,9 +64,7 @@ impl ObjectTier for DirectoryTier {
     fn delete(&self, name: &str) -> Op<'static, ()> {
         let path = join(&self.directory, name);
         Op::Ready(check_name(name).and_then(|()| {
-            if self.fs.exists(&path)? {
-                self.fs.remove_file(&path)?;
-            }
+            remove_if_present(&*self.fs, &path)?;
             // A power cut must not bring erased data back.
             self.fs.sync_dir(&self.directory)
         }))

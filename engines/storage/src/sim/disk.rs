@@ -52,6 +52,7 @@ pub(super) struct Started {
     pub(super) happens_if_dropped: bool,
 }
 
+#[derive(Default)]
 pub(super) struct Disk {
     pub(super) inodes: BTreeMap<InodeId, Inode>,
     pub(super) written: Namespace,
@@ -76,24 +77,7 @@ pub(super) struct Disk {
 
 impl Disk {
     pub(super) fn new(rng: Rng, capacity_bytes: u64) -> Self {
-        Self {
-            inodes: BTreeMap::new(),
-            written: Namespace::default(),
-            synced: Namespace::default(),
-            unsynced: Vec::new(),
-            locked_dirs: BTreeSet::new(),
-            readers: BTreeMap::new(),
-            capacity_bytes,
-            boot: 1,
-            faults: FaultPlan::new(),
-            rng,
-            next_inode: 0,
-            next_moment: 0,
-            io_count: 0,
-            read_count: 0,
-            crash_at: None,
-            is_frozen: false,
-        }
+        Self { capacity_bytes, boot: 1, rng, ..Self::default() }
     }
 
     pub(super) fn check_alive(&self, operation: &'static str, path: &str) -> Result<()> {

@@ -2,7 +2,6 @@
 
 use std::future::Future;
 use std::io;
-use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -438,7 +437,7 @@ impl File for SimFile {
         }
         let mut data = bytes.read(offset, len);
         flip(&mut data, started.fault, &mut disk);
-        Ok(Box::new(CopiedMapping(data)))
+        Ok(Box::new(data))
     }
 }
 
@@ -479,18 +478,6 @@ impl WriteMapping for SimWindow {
         Ok(data.len())
     }
 }
-
-/// A simulated read-only mapping. It is a copy, so it does not show later writes to the file.
-struct CopiedMapping(Vec<u8>);
-
-impl Deref for CopiedMapping {
-    type Target = [u8];
-    fn deref(&self) -> &[u8] {
-        &self.0
-    }
-}
-
-impl Mapping for CopiedMapping {}
 
 type Act<T> = Box<dyn FnOnce(&mut Disk) -> Result<T> + Send>;
 

@@ -1,6 +1,6 @@
 //! SplitMix64 (Steele, Lea, Flood, OOPSLA 2014): small, seedable, good enough for simulation.
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Rng(u64);
 
 impl Rng {
