@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 
 use ferrokit_engine::Result;
-use ferrokit_storage::{Host, JobHandle, Notify, Progress};
+use ferrokit_storage::completion::completion;
+use ferrokit_storage::{Host, JobHandle, Progress};
 
 use crate::store::closed;
 use crate::wait::locked;
@@ -50,14 +51,9 @@ impl Tasks {
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
     {
-        let outcome = Arc::new(Outcome { result: Mutex::new(None), ended: Notify::default() });
-        let ticket = outcome.ended.ticket();
-        let sender = Sender(Arc::clone(&outcome));
-        self.spawn(async move { sender.send(task.await) });
-        async move {
-            outcome.ended.changed(ticket).await;
-            locked(&outcome.result).take().unwrap_or_else(|| Err(closed("dash.wait")))
-        }
+        let (completer, ended) = completion();
+        self.spawn(async move { completer.complete(Ok(task.await)) });
+        async move { ended.await.map_err(|_| closed("dash.wait"))? }
     }
 
     /// As [`run`](Self::run), but the task is dropped at its next step if the result is.
@@ -101,24 +97,4 @@ fn step(queue: &Mutex<Queue>) -> Progress {
     }
     locked(queue).tasks.push_front(task);
     Progress::Idle
-}
-
-struct Outcome<T> {
-    result: Mutex<Option<Result<T>>>,
-    ended: Notify,
-}
-
-/// Wakes the waiter also if the task is dropped.
-struct Sender<T>(Arc<Outcome<T>>);
-
-impl<T> Sender<T> {
-    fn send(self, result: Result<T>) {
-        *locked(&self.0.result) = Some(result);
-    }
-}
-
-impl<T> Drop for Sender<T> {
-    fn drop(&mut self) {
-        self.0.ended.notify();
-    }
 }

@@ -1,7 +1,7 @@
 //! [`Metadata`]: the state of a directory and its second copy, of which one may be damaged.
 
 use ferrokit_engine::{Error, ErrorKind, Result};
-use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::atomic_file::{join, remove_if_present};
 use ferrokit_storage::{Fs, Log, OpenMode};
 
 use super::{Disk, REPAIRED_FILE};
@@ -76,8 +76,7 @@ impl Disk {
         match log.reserve().with_room(|| copy.write(fs, &self.directory)) {
             Err(error) if error.kind() == ErrorKind::OutOfSpace => {
                 tracing::warn!(%error, "the pool has no second copy of its header");
-                let outdated = join(&self.directory, COPY_FILE);
-                if fs.exists(&outdated)? { fs.remove_file(&outdated) } else { Ok(()) }
+                remove_if_present(fs, &join(&self.directory, COPY_FILE))
             }
             written => written,
         }

@@ -10,10 +10,9 @@ use ferrokit_engine::{
     Transactions, UnixMillis, Update, Usage, VisitCandidate, WriteBatch, WriteOptions, Written,
     fallback,
 };
-use ferrokit_storage::{DurableCore, OpenFeed, SpaceEffect};
+use ferrokit_storage::{DurableCore, LogDeltaFeed, OpenFeed, SpaceEffect};
 
 use super::{DashEngine, Files, journal};
-use crate::disk::feed::Feed;
 use crate::pool::{Medium, Stop};
 use crate::store::sweep::SweepStep;
 use crate::store::writes::{EditDecision, Rules, UpdateDecision, put_action};
@@ -81,9 +80,9 @@ impl DashEngine {
         &self,
         from: Option<ChangePosition>,
         register: fn(&DurableCore) -> OpenFeed,
-    ) -> Result<Box<Feed>> {
+    ) -> Result<LogDeltaFeed<OpenFeed>> {
         let feeds = &self.files("subscribe")?.feeds;
-        feeds.open(&self.store, journal(&self.store), from, register).map(Box::new)
+        feeds.open(&self.store, journal(&self.store), from, register)
     }
 }
 
@@ -151,7 +150,6 @@ impl KvRead for DashEngine {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl KvEngine for DashEngine {
     fn get_parts_with<'a>(
         &'a self,
@@ -166,17 +164,6 @@ impl KvEngine for DashEngine {
             let visit: &mut dyn FnMut(Entry<'_>) = &mut |entry| visit(Parts::of(entry, spans));
             self.store.get(keyspace, key, visit)
         })
-    }
-
-    fn sweep_keys<'a>(
-        &'a self,
-        keyspace: KeyspaceId,
-        cursor: &'a SweepCursor,
-        budget: usize,
-        options: &ReadOptions,
-        visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
-    ) -> Op<'a, Swept> {
-        self.sweep(keyspace, cursor, budget, options, visit)
     }
 
     fn put<'a>(
@@ -477,10 +464,12 @@ impl Changes for DashEngine {
     }
 
     fn subscribe(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn ChangeFeed>> {
-        Op::Ready(self.open_feed(from, DurableCore::open_feed).map(|feed| feed as _))
+        let feed = self.open_feed(from, DurableCore::open_feed);
+        Op::Ready(feed.map(|feed| Box::new(feed.into_changes()) as _))
     }
 
     fn subscribe_deltas(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn DeltaFeed>> {
-        Op::Ready(self.open_feed(from, DurableCore::open_delta_feed).map(|feed| feed as _))
+        let feed = self.open_feed(from, DurableCore::open_delta_feed);
+        Op::Ready(feed.map(|feed| Box::new(feed) as _))
     }
 }
