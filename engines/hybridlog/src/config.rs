@@ -150,30 +150,22 @@ impl HybridLogConfig {
             config.index_bytes = config.index_bytes.min(config.index_bytes_max);
             config.mapped_bytes = bytes / 4;
         }
-        if let Some(bytes) = url.take_bytes("page")? {
-            config.page_bytes = bytes;
-        }
+        config.page_bytes = url.take_bytes("page")?.unwrap_or(config.page_bytes);
         if let Some(bytes) = url.take_bytes("index")? {
             config.index_bytes = bytes;
             config.index_bytes_max = config.index_bytes_max.max(bytes);
         }
-        if let Some(bytes) = url.take_bytes("index_max")? {
-            config.index_bytes_max = bytes;
-        }
+        config.index_bytes_max = url.take_bytes("index_max")?.unwrap_or(config.index_bytes_max);
         config.slack_percent = take_u32(url, "slack", config.slack_percent)?;
         config.garbage_percent = take_u32(url, "garbage", config.garbage_percent)?;
         config.keyspaces = take_u32(url, "keyspaces", config.keyspaces)?;
         if !config.directory.is_empty() {
             config.read_cache_percent = take_u32(url, "read_cache", config.read_cache_percent)?;
-            if let Some(bytes) = url.take_bytes("segment")? {
-                config.segment_bytes = bytes;
-            }
-            if let Some(bytes) = url.take_bytes("checkpoint")? {
-                config.checkpoint_bytes = bytes;
-            }
-            if let Some(bytes) = url.take_bytes("log_segment")? {
-                config.log_segment_bytes = bytes;
-            }
+            config.segment_bytes = url.take_bytes("segment")?.unwrap_or(config.segment_bytes);
+            config.checkpoint_bytes =
+                url.take_bytes("checkpoint")?.unwrap_or(config.checkpoint_bytes);
+            config.log_segment_bytes =
+                url.take_bytes("log_segment")?.unwrap_or(config.log_segment_bytes);
             config.take_tiers(url)?;
         }
         url.finish()?;
@@ -182,9 +174,7 @@ impl HybridLogConfig {
     }
 
     fn take_tiers(&mut self, url: &EngineUrl) -> Result<()> {
-        if let Some(bytes) = url.take_bytes("mapped")? {
-            self.mapped_bytes = bytes;
-        }
+        self.mapped_bytes = url.take_bytes("mapped")?.unwrap_or(self.mapped_bytes);
         let Some(object) = url.take("object") else { return Ok(()) };
         self.object = object;
         self.disk_bytes = url.take_bytes("disk")?.unwrap_or(u64::MAX);
@@ -193,9 +183,7 @@ impl HybridLogConfig {
             ("lz4", Compression::Lz4),
             ("zstd", Compression::Zstd(ZSTD_LEVEL)),
         ];
-        if let Some(codec) = url.take_choice("object_codec", &codecs)? {
-            self.object_codec = codec;
-        }
+        self.object_codec = url.take_choice("object_codec", &codecs)?.unwrap_or(self.object_codec);
         if let Some(path) = url.take("object_key") {
             require(!path.is_empty(), "object_key: the path of a file")?;
             self.object_key = path;

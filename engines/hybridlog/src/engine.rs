@@ -18,7 +18,7 @@ use ferrokit_storage::{Host, JobHandle, Progress};
 use crate::config::HybridLogConfig;
 use crate::store::upkeep::Upkeep;
 use crate::store::upkeep::migration::TierLimits;
-use crate::store::{BatchWrite, Intent, LongValuesSwept, Outcome, Reading, Store, SweptBuckets};
+use crate::store::{BatchWrite, Intent, LongValuesSwept, Outcome, Store, decode_cursor};
 
 /// A FASTER-style engine: a latch-free hash index over a record log that is updated in place.
 ///
@@ -213,18 +213,10 @@ impl HybridLogEngine {
         write: impl FnOnce() -> Op<'a, Outcome> + Send + 'a,
     ) -> Op<'a, Outcome> {
         let room = match self.store.journal() {
-            Some(journal) if !journal.core().logs(durability) => return write(),
-            Some(journal) => journal.log().room_to_free(),
-            None => return write(),
+            Some(journal) if journal.core().logs(durability) => journal.log().room_to_free(),
+            _ => return write(),
         };
-        match room {
-            Op::Ready(Ok(())) => write(),
-            Op::Ready(Err(error)) => Op::err(error),
-            pending => Op::pending(async move {
-                pending.await?;
-                write().await
-            }),
-        }
+        and_then(room, move |()| write())
     }
 
     /// Runs a batch whose limits were checked.
@@ -275,40 +267,27 @@ impl HybridLogEngine {
         options: &ReadOptions,
         visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
     ) -> Op<'a, Swept> {
-        let cursor = self
-            .check_open("sweep")
-            .and_then(|()| self.limits().check_keyspace("sweep", keyspace))
-            .and_then(|()| decode_cursor(cursor));
+        let cursor = self.check_read("sweep", keyspace, b"").and_then(|()| decode_cursor(cursor));
         let cursor = match cursor {
             Ok(cursor) => cursor,
             Err(error) => return Op::err(error),
         };
         let completion = options.completion;
-        let answer = move |swept: SweptBuckets| {
-            let next = swept.next.map(encode_cursor);
-            let visited = swept.visited;
-            self.completed(completion, swept.ticket, |ticket| Swept { next, visited, ticket })
+        let answer = move |swept: Swept| {
+            self.completed(completion, swept.ticket, |ticket| Swept { ticket, ..swept })
         };
-        match self.store.sweep(long_values, keyspace, cursor, budget, visit) {
-            Op::Ready(Ok(swept)) => answer(swept),
-            Op::Ready(Err(error)) => Op::err(error),
-            pending => Op::pending(async move { answer(pending.await?).await }),
-        }
+        and_then(self.store.sweep(long_values, keyspace, cursor, budget, visit), answer)
     }
 
     /// Turns a read's outcome into the caller's result.
     #[inline]
-    fn seen<'a>(&'a self, reading: Op<'a, Reading>, options: &ReadOptions) -> Op<'a, Seen> {
+    fn seen<'a>(&'a self, reading: Op<'a, Seen>, options: &ReadOptions) -> Op<'a, Seen> {
         let completion = options.completion;
-        let answer = move |reading: Reading| {
+        let answer = move |reading: Seen| {
             let found = reading.found;
             self.completed(completion, reading.ticket, move |ticket| Seen { found, ticket })
         };
-        match reading {
-            Op::Ready(Ok(reading)) => answer(reading),
-            Op::Ready(Err(error)) => Op::err(error),
-            pending => Op::pending(async move { answer(pending.await?).await }),
-        }
+        and_then(reading, answer)
     }
 }
 
@@ -360,12 +339,9 @@ impl KvRead for HybridLogEngine {
         options: &ReadOptions,
         visit: &'a mut (dyn FnMut(usize, Entry<'_>) + Send + 'a),
     ) -> Op<'a, Seen> {
-        let checked = self
-            .check_open("get_many")
-            .and_then(|()| self.limits().check_keyspace("get_many", keyspace))
-            .and_then(|()| {
-                keys.iter().try_for_each(|key| self.limits().check_key("get_many", keyspace, key))
-            });
+        let checked = self.check_read("get_many", keyspace, b"").and_then(|()| {
+            keys.iter().try_for_each(|key| self.limits().check_key("get_many", keyspace, key))
+        });
         match checked {
             Ok(()) => self.seen(self.store.get_many(keyspace, keys, visit), options),
             Err(error) => Op::err(error),
@@ -550,9 +526,7 @@ impl KvEngine for HybridLogEngine {
     }
 
     fn keyspace_len(&self, keyspace: KeyspaceId) -> Op<'_, KeyspaceLen> {
-        let checked = self
-            .check_open("keyspace_len")
-            .and_then(|()| self.limits().check_keyspace("keyspace_len", keyspace));
+        let checked = self.check_read("keyspace_len", keyspace, b"");
         if let Err(error) = checked {
             return Op::err(error);
         }
@@ -560,11 +534,7 @@ impl KvEngine for HybridLogEngine {
         let answer = move |(entries, ticket): (u64, CommitTicket)| {
             self.completed(Completion::Durable, ticket, move |_| KeyspaceLen { entries, exact })
         };
-        match self.store.keyspace_entries(keyspace) {
-            Op::Ready(Ok(entries)) => answer(entries),
-            Op::Ready(Err(error)) => Op::err(error),
-            pending => Op::pending(async move { answer(pending.await?).await }),
-        }
+        and_then(self.store.keyspace_entries(keyspace), answer)
     }
 
     fn capabilities(&self) -> &Capabilities {
@@ -658,6 +628,19 @@ impl EditBatches for HybridLogEngine {
     }
 }
 
+/// Runs `next` with the result of `first`. Nothing is allocated if that is ready.
+#[inline(always)]
+fn and_then<'a, T: Send + 'a, U: Send + 'a>(
+    first: Op<'a, T>,
+    next: impl FnOnce(T) -> Op<'a, U> + Send + 'a,
+) -> Op<'a, U> {
+    match first {
+        Op::Ready(Ok(value)) => next(value),
+        Op::Ready(Err(error)) => Op::err(error),
+        pending => Op::pending(async move { next(pending.await?).await }),
+    }
+}
+
 fn intent<'a>(
     operation: &'static str,
     keyspace: KeyspaceId,
@@ -668,20 +651,4 @@ fn intent<'a>(
     let reports_existed = options.report_existed;
     let completion = options.completion;
     Intent { operation, keyspace, key, durability, completion, reports_existed }
-}
-
-/// The first byte of a cursor: its format.
-const CURSOR_FORMAT: u8 = 1;
-
-fn encode_cursor(cursor: u32) -> SweepCursor {
-    let [a, b, c, d] = cursor.to_le_bytes();
-    SweepCursor::from_bytes(&[CURSOR_FORMAT, a, b, c, d])
-}
-
-fn decode_cursor(cursor: &SweepCursor) -> Result<u32> {
-    match *cursor.as_bytes() {
-        [] => Ok(0),
-        [CURSOR_FORMAT, a, b, c, d] => Ok(u32::from_le_bytes([a, b, c, d])),
-        _ => Err(Error::invalid("sweep", "the cursor is not one of this engine")),
-    }
 }

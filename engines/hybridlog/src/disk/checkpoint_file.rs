@@ -63,7 +63,7 @@ pub(crate) fn index_of(name: &str) -> Option<u64> {
     number_behind(INDEX_PREFIX, name)
 }
 
-fn number_behind(prefix: &str, name: &str) -> Option<u64> {
+pub(super) fn number_behind(prefix: &str, name: &str) -> Option<u64> {
     let digits = name.strip_prefix(prefix)?;
     (digits.len() == 16).then(|| u64::from_str_radix(digits, 16).ok()).flatten()
 }
@@ -71,13 +71,10 @@ fn number_behind(prefix: &str, name: &str) -> Option<u64> {
 /// The metadata of a checkpoint: everything except the index image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Facts {
-    /// The id of the engine that wrote the checkpoint.
-    pub(crate) engine: u64,
+    pub(crate) layout: Layout,
     pub(crate) hash_seed: u64,
     /// The bits of the hashes that are the entries' tags.
     pub(crate) tag_bits: TagBits,
-    pub(crate) page_bytes: u64,
-    pub(crate) pages_per_segment: u64,
     /// The oldest page that is kept.
     pub(crate) begin_page: u64,
     /// The page after the last one that the checkpoint covers.
@@ -125,11 +122,9 @@ impl Facts {
     /// Returns the facts of a store without pages and keyspaces.
     pub(crate) fn empty(layout: Layout, hash_seed: u64, tag_bits: TagBits) -> Self {
         Self {
-            engine: layout.engine,
+            layout,
             hash_seed,
             tag_bits,
-            page_bytes: layout.page_bytes,
-            pages_per_segment: layout.pages_per_segment,
             begin_page: Span::EMPTY.begin,
             end_page: Span::EMPTY.tail,
             replay_from: LogPosition(0),
@@ -216,11 +211,11 @@ impl Facts {
 
     fn numbers(&self) -> [u64; NUMBERS] {
         [
-            self.engine,
+            self.layout.engine,
             self.hash_seed,
             self.tag_bits.get(),
-            self.page_bytes,
-            self.pages_per_segment,
+            self.layout.page_bytes,
+            self.layout.pages_per_segment,
             self.begin_page,
             self.end_page,
             self.replay_from.0,
@@ -243,86 +238,55 @@ impl Facts {
                 "the data was written by a machine of another byte order",
             ));
         }
-        let mut numbers = [0; NUMBERS];
-        for number in &mut numbers {
-            *number = reader.number()?;
-        }
-        let [
-            engine,
-            hash_seed,
-            tag_bits,
-            page_bytes,
-            pages_per_segment,
-            begin_page,
-            end_page,
-            replay_from,
-            log_end,
-            time,
-            next_physical,
-            dead_words,
-            collect_before_page,
-            index,
-            scan_from,
-            has_expiries,
-            has_records,
-        ] = numbers;
-        let mut keyspaces = Vec::new();
-        for _ in 0..reader.number()? {
-            keyspaces.push(read_keyspace_facts(reader, begin_page)?);
-        }
-        let mut long_keys = Vec::new();
-        for _ in 0..reader.number()? {
-            long_keys.push([reader.number()?, reader.number()?, reader.number()?]);
-        }
-        let mut expiring = Vec::new();
-        for _ in 0..reader.number()? {
-            expiring.push((reader.number()?, reader.number()?));
-        }
-        let count = reader.number()?;
-        let mut pages = BTreeMap::new();
-        for _ in 0..count {
-            let page = reader.number()?;
-            let facts = reader.number()?;
-            let facts = PageFacts { used_bytes: (facts >> 32) as u32, checksum: facts as u32 };
-            pages.insert(page, facts);
-        }
-        let replay_from = LogPosition(replay_from);
-        let log_end = LogPosition(log_end);
-        let facts = Self {
-            engine,
-            hash_seed,
-            tag_bits: TagBits::from_first(tag_bits)
-                .ok_or_else(|| reader.corruption("facts out of range"))?,
-            page_bytes,
-            pages_per_segment,
-            begin_page,
-            end_page,
-            replay_from,
-            log_end,
-            time: UnixMillis(time),
-            next_physical,
-            keyspaces,
-            key_lists: read_key_lists(reader)?,
-            in_partitions: read_partitions(reader, begin_page)?,
-            long_keys,
-            expiring,
-            pages,
-            dead_words,
-            collect_before_page,
-            index,
-            scan_from,
-            has_expiries: has_expiries != 0,
-            has_records: has_records != 0,
+        let engine = reader.number()?;
+        let hash_seed = reader.number()?;
+        let tag_bits = TagBits::from_first(reader.number()?);
+        let tag_bits = tag_bits.ok_or_else(|| reader.corruption("facts out of range"))?;
+        let layout =
+            Layout { page_bytes: reader.number()?, pages_per_segment: reader.number()?, engine };
+        let mut facts = Self {
+            begin_page: reader.number()?,
+            end_page: reader.number()?,
+            replay_from: LogPosition(reader.number()?),
+            log_end: LogPosition(reader.number()?),
+            time: UnixMillis(reader.number()?),
+            next_physical: reader.number()?,
+            dead_words: reader.number()?,
+            collect_before_page: reader.number()?,
+            index: reader.number()?,
+            scan_from: reader.number()?,
+            ..Self::empty(layout, hash_seed, tag_bits)
         };
-        let is_sound = facts.page_bytes.is_power_of_two()
-            && facts.pages_per_segment > 0
+        let has_expiries = reader.number()?;
+        let has_records = reader.number()?;
+        facts.has_expiries = has_expiries != 0;
+        facts.has_records = has_records != 0;
+        for _ in 0..reader.number()? {
+            facts.keyspaces.push(read_keyspace_facts(reader, facts.begin_page)?);
+        }
+        for _ in 0..reader.number()? {
+            facts.long_keys.push([reader.number()?, reader.number()?, reader.number()?]);
+        }
+        for _ in 0..reader.number()? {
+            facts.expiring.push((reader.number()?, reader.number()?));
+        }
+        for _ in 0..reader.number()? {
+            let page = reader.number()?;
+            let word = reader.number()?;
+            let of_page = PageFacts { used_bytes: (word >> 32) as u32, checksum: word as u32 };
+            facts.pages.insert(page, of_page);
+        }
+        facts.key_lists = read_key_lists(reader)?;
+        facts.in_partitions = read_partitions(reader, facts.begin_page)?;
+        let is_sound = layout.page_bytes.is_power_of_two()
+            && layout.pages_per_segment > 0
             && facts.begin_page > 0
             && facts.begin_page <= facts.end_page
             && facts.scan_from <= facts.end_page
             && has_expiries <= 1
             && has_records <= 1
             && facts.pages.keys().copied().eq(facts.begin_page..facts.end_page)
-            && facts.pages.values().all(|page| u64::from(page.used_bytes) <= facts.page_bytes);
+            && facts.pages.values().all(|page| u64::from(page.used_bytes) <= layout.page_bytes);
         if is_sound { Ok(facts) } else { Err(reader.corruption("facts out of range")) }
     }
 }
@@ -504,11 +468,9 @@ mod tests {
 
     fn facts() -> Facts {
         Facts {
-            engine: 1,
+            layout: Layout { page_bytes: 4096, pages_per_segment: 4, engine: 1 },
             hash_seed: 2,
             tag_bits: TagBits::for_tables_up_to(1 << 20),
-            page_bytes: 4096,
-            pages_per_segment: 4,
             begin_page: 3,
             end_page: 5,
             replay_from: LogPosition(6),

@@ -8,6 +8,8 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::Fields;
+use ferrokit_storage::atomic_file::create_anew;
 use ferrokit_storage::{File, Fs, OpenMode};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -46,10 +48,7 @@ impl Writer {
 
     /// As [`create`](Self::create), in another format.
     pub(crate) fn create_in(format: u32, fs: &dyn Fs, path: &str, magic: &[u8; 8]) -> Result<Self> {
-        if fs.exists(path)? {
-            fs.remove_file(path)?;
-        }
-        let file = fs.open(path, OpenMode::CreateNew)?;
+        let file = create_anew(fs, path)?;
         let mut header = magic.to_vec();
         header.extend_from_slice(&format.to_le_bytes());
         header.extend_from_slice(&header_checksum(&header));
@@ -152,11 +151,9 @@ impl Reader {
         if header.get(..8) != Some(magic) {
             return Err(corrupt("not a file of that kind"));
         }
-        let mut format = [0; 4];
-        format.copy_from_slice(&header[8..12]);
         let checksum = header.get(12..).unwrap_or_default();
         let is_sound = checksum == header_checksum(&header[..12]);
-        let format = u32::from_le_bytes(format);
+        let format = Fields(&header[8..]).u32().unwrap_or(0);
         match format {
             // Format 1 had no header checksum.
             1 if checksum == [0; 4] => {
@@ -203,17 +200,14 @@ impl Reader {
             return Err(self.corruption("the file ends too early"));
         }
         let header = self.file.read_at(self.offset, CHUNK_HEADER_BYTES).wait()?;
-        let mut len = [0; 4];
-        let mut checksum = [0; 8];
-        len.copy_from_slice(&header[..4]);
-        checksum.copy_from_slice(&header[4..]);
-        let len = u32::from_le_bytes(len) as usize;
+        let mut header = Fields(&header);
+        let len = header.u32().unwrap_or(0) as usize;
         if len == 0 || len > CHUNK_BYTES || (len + CHUNK_HEADER_BYTES) as u64 > left {
             return Err(self.corruption("a chunk of a wrong length"));
         }
         let at = self.offset + CHUNK_HEADER_BYTES as u64;
         self.chunk = self.file.read_at(at, len).wait()?;
-        if xxh3_64_with_seed(&self.chunk, self.offset) != u64::from_le_bytes(checksum) {
+        if Some(xxh3_64_with_seed(&self.chunk, self.offset)) != header.u64() {
             return Err(self.corruption("a chunk does not match its checksum"));
         }
         self.offset = at + len as u64;

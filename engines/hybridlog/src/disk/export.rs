@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use ferrokit_engine::{ErrorKind, Result};
-use ferrokit_storage::atomic_file::join;
-use ferrokit_storage::{File, OpenMode};
+use ferrokit_engine::Result;
+use ferrokit_storage::File;
+use ferrokit_storage::atomic_file::{create_anew, join, try_link};
 
 use super::segment::{Segments, file_name};
 
@@ -25,14 +25,8 @@ impl Segments {
         }
         self.write_state().share(segment);
         let from = join(&self.directory, &name);
-        match self.fs.hard_link(&from, &join(directory, &name)) {
-            Ok(()) => Ok(Some(self.file_bytes())),
-            // A link cannot cross devices. If anything else is wrong, the copy will report it.
-            Err(error) if matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::Io) => {
-                Ok(None)
-            }
-            Err(error) => Err(error),
-        }
+        let is_linked = try_link(&*self.fs, &from, &join(directory, &name))?;
+        Ok(is_linked.then(|| self.file_bytes()))
     }
 
     /// Begins a copy of a segment in another directory: all but its pages.
@@ -41,11 +35,7 @@ impl Segments {
     /// `Io`, `OutOfSpace`.
     pub(crate) fn begin_copy(&self, segment: u64, directory: &str) -> Result<Arc<dyn File>> {
         let path = join(directory, &file_name(segment));
-        if self.fs.exists(&path)? {
-            // Left over from a failed link.
-            self.fs.remove_file(&path)?;
-        }
-        let file = self.fs.open(&path, OpenMode::CreateNew)?;
+        let file = create_anew(&*self.fs, &path)?;
         file.set_len(self.file_bytes()).wait()?;
         file.write_at(0, self.header(segment)).wait()?;
         Ok(file)

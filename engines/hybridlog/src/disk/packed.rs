@@ -25,6 +25,7 @@ pub(crate) use writer::Packer;
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::Fields;
 use ferrokit_storage::atomic_file::read_file;
 use ferrokit_storage::codec::Feature;
 use ferrokit_storage::codec::WRAPPED_KEY_BYTES;
@@ -125,11 +126,7 @@ pub(crate) fn read_key(fs: &dyn Fs, path: &str) -> Result<[u8; 32]> {
 
 /// Returns the id that binds blocks to their object.
 fn file_id(layout: Layout, segment: u64, identity: u64) -> u64 {
-    let mut bytes = [0; 24];
-    bytes[..8].copy_from_slice(&layout.engine.to_le_bytes());
-    bytes[8..16].copy_from_slice(&segment.to_le_bytes());
-    bytes[16..].copy_from_slice(&identity.to_le_bytes());
-    xxh3_64(&bytes)
+    xxh3_64([layout.engine, segment, identity].map(u64::to_le_bytes).as_flattened())
 }
 
 impl Layout {
@@ -177,16 +174,12 @@ impl Index {
     fn decode(bytes: &[u8], end: u64) -> Option<Vec<ChunkPlace>> {
         let mut places: Vec<ChunkPlace> = Vec::with_capacity(bytes.len() / PLACE_BYTES);
         let mut offset = 0;
-        for bytes in bytes.chunks(PLACE_BYTES) {
-            let number = |at: usize| {
-                let bytes = bytes.get(at * 4..at * 4 + 4)?;
-                Some(u32::from_le_bytes(bytes.try_into().ok()?))
-            };
+        for mut fields in bytes.chunks(PLACE_BYTES).map(Fields) {
             let place = ChunkPlace {
-                page: number(0)?,
-                begin: number(1)?,
-                plain_bytes: number(2)?,
-                stored_bytes: number(3)?,
+                page: fields.u32()?,
+                begin: fields.u32()?,
+                plain_bytes: fields.u32()?,
+                stored_bytes: fields.u32()?,
                 offset,
             };
             let follows = match places.last() {

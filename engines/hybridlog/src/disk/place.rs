@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, ErrorKind, Result, block_on};
+use ferrokit_primitives::Fields;
 use ferrokit_storage::atomic_file::{join, read_file};
 use ferrokit_storage::codec::WRAPPED_KEY_BYTES;
 use ferrokit_storage::object::ObjectTier;
@@ -73,23 +74,8 @@ impl Places {
         if covered.get(..8) != Some(MAGIC) || xxh3_64(covered).to_le_bytes() != *checksum {
             return Ok(None);
         }
-        Self::decode_checked(covered.get(8..).unwrap_or_default())
-    }
-
-    fn decode_checked(mut rest: &[u8]) -> Result<Option<Self>> {
-        let mut take = |count: usize| {
-            let (taken, left) = rest.split_at_checked(count)?;
-            rest = left;
-            Some(taken)
-        };
-        let number = |bytes: Option<&[u8]>| {
-            bytes.map(|bytes| {
-                let mut number = [0; 8];
-                number[..bytes.len()].copy_from_slice(bytes);
-                u64::from_le_bytes(number)
-            })
-        };
-        if number(take(4)).is_some_and(|format| format > u64::from(FORMAT)) {
+        let mut rest = Fields(&covered[8..]);
+        if rest.u32().is_some_and(|format| format > FORMAT) {
             return Err(Error::new(
                 ErrorKind::VersionTooNew,
                 "hybridlog.open",
@@ -97,20 +83,20 @@ impl Places {
             ));
         }
         let mut read = || -> Option<Self> {
-            let flags = number(take(4))?;
-            let store = number(take(8))?;
-            let wrapped: WrappedKey = take(WRAPPED_KEY_BYTES)?.try_into().ok()?;
-            take(4)?;
-            let count = number(take(8))?;
-            let key_check = (flags & u64::from(ENCRYPTED) != 0).then_some(wrapped);
+            let flags = rest.u32()?;
+            let store = rest.u64()?;
+            let wrapped: WrappedKey = rest.0.split_off(..WRAPPED_KEY_BYTES)?.try_into().ok()?;
+            rest.u32()?;
+            let count = rest.u64()?;
+            let key_check = (flags & ENCRYPTED != 0).then_some(wrapped);
             let mut places = Self { store, key_check, segments: BTreeMap::new() };
             for _ in 0..count {
-                let segment = number(take(8))?;
+                let segment = rest.u64()?;
                 let facts = PackedFacts {
-                    identity: number(take(8))?,
-                    bytes: number(take(8))?,
-                    tail_bytes: number(take(8))?,
-                    is_encrypted: number(take(8))? & u64::from(ENCRYPTED) != 0,
+                    identity: rest.u64()?,
+                    bytes: rest.u64()?,
+                    tail_bytes: rest.u64()?,
+                    is_encrypted: rest.u64()? & u64::from(ENCRYPTED) != 0,
                 };
                 if facts.tail_bytes > facts.bytes {
                     return None;

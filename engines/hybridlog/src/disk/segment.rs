@@ -18,14 +18,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use ferrokit_engine::{Error, ErrorKind, Op, Result};
-use ferrokit_storage::atomic_file::join;
+use ferrokit_primitives::Fields;
+use ferrokit_storage::atomic_file::{create_anew, join};
 use ferrokit_storage::{DamageLog, File, Fs, Mapping, OpenMode};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::checkpoint_file::number_behind;
 use super::image::PageFacts;
 use super::packed::PackedSegment;
 use super::place::{Objects, PLACES, Places};
-use super::tier_counts::{TierCounts, TierSizes};
+use super::tier_counts::TierCounts;
 use crate::log::Span;
 
 const MAGIC: &[u8; 8] = b"FKHLSEGM";
@@ -102,8 +104,7 @@ pub(crate) fn file_name(segment: u64) -> String {
 
 /// Returns the segment a file name belongs to.
 pub(crate) fn number_of(name: &str) -> Option<u64> {
-    let digits = name.strip_prefix(PREFIX)?;
-    (digits.len() == 16).then(|| u64::from_str_radix(digits, 16).ok()).flatten()
+    number_behind(PREFIX, name)
 }
 
 /// Reads the layout from the header of a segment file.
@@ -116,11 +117,7 @@ pub(crate) fn layout_of(file: &dyn File, number: u64) -> Result<Layout> {
         return Err(corrupt());
     }
     let header = file.read_at(0, HEADER_BYTES as usize).wait()?;
-    let word = |at: usize| {
-        let mut bytes = [0; 8];
-        bytes.copy_from_slice(&header[at..at + 8]);
-        u64::from_le_bytes(bytes)
-    };
+    let word = |at: usize| Fields(&header[at..]).u64().unwrap_or(0);
     let sizes = word(12);
     let engine = word(32);
     let layout = Layout { page_bytes: sizes & 0xffff_ffff, pages_per_segment: sizes >> 32, engine };
@@ -183,25 +180,12 @@ impl Segments {
         Ok(segments)
     }
 
-    /// As [`open`](Self::open), but read-only, so nothing is truncated. A segment that cannot be
+    /// Opens the files and objects of `pages`, and truncates nothing. A segment that cannot be
     /// opened is skipped if `lost` returns `Ok` for its error.
     ///
     /// # Errors
     /// Those that `lost` returns.
-    pub(crate) fn open_to_read(
-        fs: Arc<dyn Fs>,
-        directory: &str,
-        layout: Layout,
-        pages: BTreeMap<u64, PageFacts>,
-        (objects, places): (Option<Objects>, Option<Places>),
-        lost: &mut dyn FnMut(Error) -> Result<()>,
-    ) -> Result<Self> {
-        let segments = Self::new(fs, directory, layout).with_objects(objects);
-        segments.open_all(pages, places, OpenMode::Read, lost)?;
-        Ok(segments)
-    }
-
-    fn open_all(
+    pub(crate) fn open_all(
         &self,
         pages: BTreeMap<u64, PageFacts>,
         places: Option<Places>,
@@ -354,11 +338,7 @@ impl Segments {
 
     fn create(&self, number: u64) -> Result<Arc<dyn File>> {
         let path = join(&self.directory, &file_name(number));
-        if self.fs.exists(&path)? {
-            // Left by an attempt that failed halfway, or by a crash.
-            self.fs.remove_file(&path)?;
-        }
-        let file = self.fs.open(&path, OpenMode::CreateNew)?;
+        let file = create_anew(&*self.fs, &path)?;
         let begun = file.set_len(self.file_bytes()).wait();
         let begun = begun.and_then(|()| file.write_at(0, self.header(number)).wait().map(drop));
         if let Err(error) = begun {
@@ -593,19 +573,6 @@ impl Segments {
         page < self.first_page.load(Ordering::SeqCst)
     }
 
-    /// Returns the size of each tier.
-    pub(crate) fn sizes(&self) -> TierSizes {
-        let state = self.read_state();
-        TierSizes {
-            segments_mapped: state.mappings.len() as u64,
-            segments_on_disk: state.files.len() as u64,
-            segments_in_objects: state.packed.len() as u64,
-            segment_bytes: self.pages_bytes(),
-            object_bytes: state.packed.values().map(|packed| packed.facts().bytes).sum(),
-            decoded_bytes: self.objects.as_ref().map_or(0, Objects::decoded_bytes),
-        }
-    }
-
     /// Returns the size of a segment in bytes, without its header.
     pub(crate) fn pages_bytes(&self) -> u64 {
         self.layout.pages_per_segment * self.layout.page_bytes
@@ -715,7 +682,7 @@ mod tests {
             segments.write_page(page, vec![page as u8; 100]).unwrap();
         }
         segments.remap(8, u64::MAX);
-        assert_eq!(segments.sizes().segments_mapped, 1);
+        assert_eq!(segments.read_state().mappings.len(), 1);
         assert_eq!(segments.read(5, 0, 8).unwrap().wait().unwrap(), [5; 8]);
         segments.remove_before(6).unwrap();
         assert!(segments.read(5, 0, 8).is_none() && segments.read_now(5, 0, 8).is_none());

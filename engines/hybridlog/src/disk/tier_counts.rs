@@ -2,6 +2,7 @@
 
 use ferrokit_engine::Stats;
 
+use super::segment::Segments;
 use crate::primitive::{AtomicU64, Ordering};
 
 /// A number of events.
@@ -30,32 +31,25 @@ pub(crate) struct TierCounts {
     pub(crate) failures: Count,
 }
 
-/// How much is in each tier below memory.
-pub(crate) struct TierSizes {
-    pub(crate) segments_mapped: u64,
-    /// Includes the mapped segments.
-    pub(crate) segments_on_disk: u64,
-    pub(crate) segments_in_objects: u64,
-    pub(crate) segment_bytes: u64,
-    pub(crate) object_bytes: u64,
-    pub(crate) decoded_bytes: u64,
-}
-
-impl TierCounts {
-    pub(crate) fn stats_into(&self, sizes: &TierSizes, stats: &mut Stats) {
+impl Segments {
+    pub(crate) fn stats_into(&self, stats: &mut Stats) {
+        let state = self.read_state();
+        let mapped = state.mappings.len() as u64;
+        // Includes the mapped segments.
+        let on_disk = state.files.len() as u64;
         stats
-            .push("reads_mapped", self.mapped.get())
-            .push("reads_disk", self.disk.get())
-            .push("reads_object", self.object.get())
-            .push("segments_mapped", sizes.segments_mapped)
-            .push("segments_disk", sizes.segments_on_disk)
-            .push("segments_object", sizes.segments_in_objects)
-            .push("segments_mapped_bytes", sizes.segments_mapped * sizes.segment_bytes)
-            .push("segments_disk_bytes", sizes.segments_on_disk * sizes.segment_bytes)
-            .push("segments_object_bytes", sizes.object_bytes)
-            .push("object_cache_bytes", sizes.decoded_bytes)
-            .push("segments_moved", self.segments_moved.get())
-            .push("objects_deleted", self.objects_deleted.get())
-            .push("tier_failures", self.failures.get());
+            .push("reads_mapped", self.counts.mapped.get())
+            .push("reads_disk", self.counts.disk.get())
+            .push("reads_object", self.counts.object.get())
+            .push("segments_mapped", mapped)
+            .push("segments_disk", on_disk)
+            .push("segments_object", state.packed.len() as u64)
+            .push("segments_mapped_bytes", mapped * self.pages_bytes())
+            .push("segments_disk_bytes", on_disk * self.pages_bytes())
+            .push("segments_object_bytes", state.packed.values().map(|it| it.facts().bytes).sum())
+            .push("object_cache_bytes", self.objects().map_or(0, |it| it.decoded_bytes()))
+            .push("segments_moved", self.counts.segments_moved.get())
+            .push("objects_deleted", self.counts.objects_deleted.get())
+            .push("tier_failures", self.counts.failures.get());
     }
 }

@@ -13,6 +13,7 @@
 //! Numbers are little-endian. A put that had expired at the record's time is a delete.
 
 use ferrokit_engine::{KeyEdit, KeyspaceId, Splices, UnixMillis};
+use ferrokit_primitives::Fields;
 
 use super::Change;
 
@@ -31,75 +32,46 @@ const SHORT_EDIT: u8 = 7;
 
 /// Returns the changes of a record, from the bytes after its first.
 pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Change<'_>>> {
-    let mut input = Input(bytes);
+    let mut input = Fields(bytes);
     let time = UnixMillis(input.u64()?);
     let count = input.u32()? as usize;
     // A change takes at least 5 bytes: no more room is made than the record can fill.
     let mut changes = Vec::with_capacity(count.min(input.0.len() / 5));
     for _ in 0..count {
-        changes.push(input.change()?.made_at(time));
+        changes.push(take_change(&mut input)?.made_at(time));
     }
     (input.0.is_empty() && count > 0).then_some(changes)
 }
 
-/// Bytes yet to be read.
-struct Input<'a>(&'a [u8]);
-
-impl<'a> Input<'a> {
-    fn take(&mut self, len: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(len)?;
-        self.0 = rest;
-        Some(taken)
+fn take_change<'a>(input: &mut Fields<'a>) -> Option<Change<'a>> {
+    let tag = input.u8()?;
+    if tag == SHORT_EDIT {
+        let keyspace = KeyspaceId(input.u8()?.into());
+        let key_len = usize::from(input.u8()?);
+        let splices_len = usize::from(input.u16()?);
+        let key = input.0.split_off(..key_len)?;
+        let splices = Splices::from_bytes(input.0.split_off(..splices_len)?)?;
+        return Some(Change::Edit(KeyEdit { keyspace, key, splices, expire_at: None }));
     }
-
-    fn u32(&mut self) -> Option<u32> {
-        Some(u32::from_le_bytes(self.take(4)?.try_into().ok()?))
-    }
-
-    fn u64(&mut self) -> Option<u64> {
-        Some(u64::from_le_bytes(self.take(8)?.try_into().ok()?))
-    }
-
-    fn change(&mut self) -> Option<Change<'a>> {
-        let tag = self.take(1)?[0];
-        if tag == SHORT_EDIT {
-            let [keyspace, key_len, low, high] = self.u32()?.to_le_bytes();
-            let keyspace = KeyspaceId(keyspace.into());
-            let key = self.take(key_len.into())?;
-            let splices = Splices::from_bytes(self.take(u16::from_le_bytes([low, high]).into())?)?;
-            return Some(Change::Edit(KeyEdit { keyspace, key, splices, expire_at: None }));
+    let keyspace = KeyspaceId(input.u32()?);
+    Some(match tag {
+        PUT | EDIT => {
+            let key_len = input.u32()? as usize;
+            let value_len = input.u32()? as usize;
+            let expire_at = Some(input.u64()?).filter(|at| *at != 0).map(UnixMillis);
+            let key = input.0.split_off(..key_len)?;
+            let value = input.0.split_off(..value_len)?;
+            if tag == PUT {
+                return Some(Change::Put { keyspace, key, value, expire_at });
+            }
+            Change::Edit(KeyEdit { keyspace, key, splices: Splices::from_bytes(value)?, expire_at })
         }
-        let keyspace = KeyspaceId(self.u32()?);
-        Some(match tag {
-            PUT | EDIT => {
-                let key_len = self.u32()? as usize;
-                let value_len = self.u32()? as usize;
-                let expire_at = Some(self.u64()?).filter(|at| *at != 0).map(UnixMillis);
-                let key = self.take(key_len)?;
-                let value = self.take(value_len)?;
-                if tag == PUT {
-                    return Some(Change::Put { keyspace, key, value, expire_at });
-                }
-                Change::Edit(KeyEdit {
-                    keyspace,
-                    key,
-                    splices: Splices::from_bytes(value)?,
-                    expire_at,
-                })
-            }
-            DELETE => {
-                let key_len = self.u32()? as usize;
-                Change::Delete { keyspace, key: self.take(key_len)? }
-            }
-            EXPIRED => {
-                let key_len = self.u32()? as usize;
-                Change::Expired { keyspace, key: self.take(key_len)? }
-            }
-            CLEAR => Change::Clear { keyspace },
-            SWAP => Change::Swap { a: keyspace, b: KeyspaceId(self.u32()?) },
-            _ => return None,
-        })
-    }
+        DELETE => Change::Delete { keyspace, key: input.string()? },
+        EXPIRED => Change::Expired { keyspace, key: input.string()? },
+        CLEAR => Change::Clear { keyspace },
+        SWAP => Change::Swap { a: keyspace, b: KeyspaceId(input.u32()?) },
+        _ => return None,
+    })
 }
 
 #[cfg(test)]

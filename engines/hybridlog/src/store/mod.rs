@@ -53,8 +53,7 @@ use crate::log::{RecordLog, Span};
 use crate::primitive::{AtomicU64, CachePadded, Ordering};
 
 pub(crate) use self::operations::batch::BatchWrite;
-pub(crate) use self::operations::read::Reading;
-pub(crate) use self::operations::sweep::{LongValuesSwept, SweptBuckets};
+pub(crate) use self::operations::sweep::{LongValuesSwept, decode_cursor};
 pub(crate) use self::operations::write::{Intent, Outcome};
 
 /// A key, its physical keyspace and its hash.

@@ -196,7 +196,7 @@ impl Tiers {
             .push("checkpoints_incremental", count(&self.counters.checkpoints_incremental))
             .push("checkpoint_running", count(&self.counters.checkpoint_running));
         self.segments.damage.report(stats);
-        self.segments.counts.stats_into(&self.segments.sizes(), stats);
+        self.segments.stats_into(stats);
     }
 }
 

@@ -15,18 +15,3 @@ mod verify;
 
 pub use repair::{Repaired, repair};
 pub use verify::{Verified, verify};
-
-use ferrokit_engine::{Error, Result};
-use ferrokit_storage::lost::tells_of_damage;
-
-/// Adds an error that indicates damage to `damage`, and returns `None`. Other errors propagate.
-fn as_damage<T>(result: Result<T>, damage: &mut Vec<Error>) -> Result<Option<T>> {
-    match result {
-        Ok(value) => Ok(Some(value)),
-        Err(error) if tells_of_damage(&error) => {
-            damage.push(error);
-            Ok(None)
-        }
-        Err(error) => Err(error),
-    }
-}

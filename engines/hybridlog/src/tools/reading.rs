@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ferrokit_engine::{Error, Result};
 use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::lost::as_damage;
 use ferrokit_storage::{Host, OpenMode};
 
 use crate::address::LogicalAddress;
@@ -15,8 +16,6 @@ use crate::disk::image::{PageFacts, Part, parts};
 use crate::disk::place::{Objects, PLACES, Places};
 use crate::disk::segment::{self, Layout, Segments};
 use crate::store::durability::recovery::open_objects;
-
-use super::as_damage;
 
 /// The checkpoint that a store begins from, as far as it can be read.
 pub(super) struct Beginning {
@@ -84,19 +83,9 @@ impl Pages {
         facts: &Facts,
         damage: &mut Vec<Error>,
     ) -> Result<Self> {
-        let layout = Layout {
-            page_bytes: facts.page_bytes,
-            pages_per_segment: facts.pages_per_segment,
-            engine: facts.engine,
-        };
-        let directory = config.directory.clone();
-        let tier = open_tier(host, config, layout, damage)?;
-        let fs = Arc::clone(&host.fs);
-        let facts_by_page = facts.pages.clone();
-        let mut lost = |error| as_damage::<()>(Err(error), damage).map(drop);
-        let segments =
-            Segments::open_to_read(fs, &directory, layout, facts_by_page.clone(), tier, &mut lost)?;
-        Ok(Self::new(segments, layout, facts_by_page))
+        let tier = open_tier(host, config, facts.layout, damage)?;
+        let segments = Segments::new(Arc::clone(&host.fs), &config.directory, facts.layout);
+        Self::open(segments, facts.pages.clone(), tier, damage)
     }
 
     /// Opens every page that the segment files may hold, for a store whose checkpoint is lost.
@@ -130,16 +119,21 @@ impl Pages {
             (first..first + layout.pages_per_segment).map(|page| (page, facts))
         };
         let facts_by_page: BTreeMap<u64, PageFacts> = numbers.iter().flat_map(pages).collect();
-        let fs = Arc::clone(&host.fs);
-        let mut lost = |error| as_damage::<()>(Err(error), damage).map(drop);
-        let segments =
-            Segments::open_to_read(fs, directory, layout, facts_by_page.clone(), tier, &mut lost)?;
-        Ok(Some(Self::new(segments, layout, facts_by_page)))
+        let segments = Segments::new(Arc::clone(&host.fs), directory, layout);
+        Self::open(segments, facts_by_page, tier, damage).map(Some)
     }
 
-    fn new(segments: Segments, layout: Layout, facts_by_page: BTreeMap<u64, PageFacts>) -> Self {
-        let page_words_log2 = (layout.page_bytes / 8).trailing_zeros();
-        Self { segments, facts_by_page, page_words_log2, last: None }
+    fn open(
+        segments: Segments,
+        facts_by_page: BTreeMap<u64, PageFacts>,
+        (objects, places): (Option<Objects>, Option<Places>),
+        damage: &mut Vec<Error>,
+    ) -> Result<Self> {
+        let segments = segments.with_objects(objects);
+        let mut lost = |error| as_damage::<()>(Err(error), damage).map(drop);
+        segments.open_all(facts_by_page.clone(), places, OpenMode::Read, &mut lost)?;
+        let page_words_log2 = (segments.layout().page_bytes / 8).trailing_zeros();
+        Ok(Self { segments, facts_by_page, page_words_log2, last: None })
     }
 
     /// Returns the numbers of the pages whose files are there, ascending.

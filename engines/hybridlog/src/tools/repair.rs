@@ -13,11 +13,12 @@ use ferrokit_engine::{
     WriteOptions,
 };
 use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::lost::as_damage;
 use ferrokit_storage::{Host, Log, LogPosition};
 
+use super::exchange;
 use super::reading::{Beginning, Found, Pages};
 use super::verify::examine;
-use super::{as_damage, exchange};
 use crate::address::LogicalAddress;
 use crate::config::HybridLogConfig;
 use crate::disk::damaged::DamagedRecord;

@@ -6,10 +6,11 @@ use std::fmt;
 use ferrokit_engine::damage::add_place;
 use ferrokit_engine::{Error, ErrorKind, Result};
 use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::lost::as_damage;
 use ferrokit_storage::{Host, Log, LogPosition};
 
+use super::exchange;
 use super::reading::{Beginning, Found, Pages};
-use super::{as_damage, exchange};
 use crate::address::LogicalAddress;
 use crate::config::HybridLogConfig;
 use crate::disk::checkpoint_file::{IndexShape, index_name};
@@ -105,9 +106,9 @@ impl Verified {
         let facts = &beginning.facts;
         let read = || {
             let (shape, mut words) =
-                IndexShape::open(&*host.fs, directory, facts.index, facts.engine)?;
+                IndexShape::open(&*host.fs, directory, facts.index, facts.layout.engine)?;
             let path = join(directory, &index_name(facts.index));
-            let log2 = (facts.page_bytes / 8).trailing_zeros();
+            let log2 = (facts.layout.page_bytes / 8).trailing_zeros();
             let end = LogicalAddress::new(facts.end_page, 0, log2);
             let damaged = |what| Error::corruption("hybridlog.verify", what, &path, 0);
             let primaries = shape.primaries;

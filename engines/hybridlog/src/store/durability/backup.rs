@@ -14,12 +14,11 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 
 use ferrokit_engine::{CheckpointInfo, Error, ErrorKind, Op, Result, block_on};
-use ferrokit_primitives::sort;
-use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::atomic_file::{create_anew, join, try_link};
 use ferrokit_storage::{File, OpenMode, Progress, identity, replace_file};
 
 use super::checkpoint::Checkpoint;
@@ -40,17 +39,7 @@ const COPIED_PER_STEP: u64 = 1 << 20;
 /// A request for a backup, and its result. The caller holds a second `Arc` as long as it waits.
 struct Request {
     directory: String,
-    answer: Mutex<Option<Result<CheckpointInfo>>>,
-}
-
-impl Request {
-    fn answer(&self, answer: Result<CheckpointInfo>) {
-        *self.answer.lock().unwrap_or_else(PoisonError::into_inner) = Some(answer);
-    }
-
-    fn take(&self) -> Option<Result<CheckpointInfo>> {
-        self.answer.lock().unwrap_or_else(PoisonError::into_inner).take()
-    }
+    answer: OnceLock<Result<CheckpointInfo>>,
 }
 
 /// The backups that wait for the upkeep job.
@@ -114,11 +103,12 @@ struct FileCopy {
 impl ferrokit_engine::Checkpoint for HybridLogEngine {
     fn checkpoint<'a>(&'a self, directory: &'a str) -> Op<'a, CheckpointInfo> {
         // Resolve the path now: the working directory may change.
-        let directory = match self.store().absolute(directory) {
-            Ok(directory) => directory,
-            Err(error) => return Op::err(error),
+        let directory = match &self.store().tiers {
+            Some(tiers) => tiers.host.fs.absolute(directory),
+            None => Ok(directory.to_owned()),
         };
         Op::pending(async move {
+            let directory = directory?;
             self.check_open("checkpoint")?;
             self.store().back_up(directory).await
         })
@@ -142,20 +132,12 @@ impl ferrokit_engine::Checkpoint for HybridLogEngine {
 }
 
 impl Store {
-    /// Returns the absolute form of a path.
-    fn absolute(&self, path: &str) -> Result<String> {
-        match &self.tiers {
-            Some(tiers) => tiers.host.fs.absolute(path),
-            None => Ok(path.to_owned()),
-        }
-    }
-
     async fn back_up(&self, directory: String) -> Result<CheckpointInfo> {
         let Some(tiers) = &self.tiers else {
             return Err(Error::unsupported("checkpoint", "an engine in memory has no files"));
         };
         let before = tiers.job.failure_count();
-        let request = Arc::new(Request { directory, answer: Mutex::default() });
+        let request = Arc::new(Request { directory, answer: OnceLock::new() });
         {
             let mut queue = tiers.job.backups.lock();
             if queue.len() >= REQUESTS_MAX {
@@ -165,7 +147,7 @@ impl Store {
             queue.push_back(Arc::clone(&request));
         }
         tiers.job.wake();
-        let look = || match request.take() {
+        let look = || match request.answer.get().cloned() {
             Some(answer) => answer.map(Some),
             // The upkeep job drops the request once this caller has gone.
             None => tiers.job.check_failure_since(before).map(|()| None),
@@ -192,7 +174,7 @@ impl Backups {
             match running.step(disk, checkpointer) {
                 Ok(Progress::Finished) => {}
                 Ok(progress) => return Ok(progress),
-                Err(error) => running.request.answer(Err(error)),
+                Err(error) => _ = running.request.answer.set(Err(error)),
             }
         }
         self.running = None;
@@ -221,7 +203,7 @@ impl RunningBackup {
             Stage::Copying(copying) => {
                 let progress = copying.step(tiers, directory)?;
                 if progress == Progress::Finished {
-                    self.request.answer(copying.publish(tiers, directory));
+                    _ = self.request.answer.set(copying.publish(tiers, directory));
                 }
                 return Ok(progress);
             }
@@ -247,14 +229,12 @@ fn begin_copying(tiers: &Tiers, directory: &str, checkpoint: Arc<Checkpoint>) ->
     let facts = &checkpoint.facts;
     let info = CheckpointInfo { sequence: None, bytes: 0, written_bytes: 0, files: 2 };
     let segments = (facts.begin_page..facts.end_page).map(|page| tiers.segments.segment_of(page));
-    let mut segments: VecDeque<u64> = segments.collect();
-    sort::ascending(segments.make_contiguous());
-    let mut last = None;
-    segments.retain(|segment| last.replace(*segment) != Some(*segment));
+    let mut segments: Vec<u64> = segments.collect();
+    segments.dedup();
     let mut copying = Copying {
         checkpoint,
         index: None,
-        segments,
+        segments: segments.into(),
         pages: None,
         lacks_facts: true,
         syncs: Syncs::default(),
@@ -274,16 +254,10 @@ impl Copying {
         let from = fs.open(&path, OpenMode::Read)?;
         let len = from.len()?;
         self.info.bytes += len;
-        match fs.hard_link(&path, &copy) {
-            Ok(()) => return Ok(()),
-            Err(error) if matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::Io) => {}
-            Err(error) => return Err(error),
+        if !try_link(&**fs, &path, &copy)? {
+            self.info.written_bytes += len;
+            self.index = Some(FileCopy { from, to: create_anew(&**fs, &copy)?, at: 0, len });
         }
-        if fs.exists(&copy)? {
-            fs.remove_file(&copy)?;
-        }
-        self.info.written_bytes += len;
-        self.index = Some(FileCopy { from, to: fs.open(&copy, OpenMode::CreateNew)?, at: 0, len });
         Ok(())
     }
 
@@ -346,7 +320,7 @@ impl Copying {
             self.info.bytes += bytes;
             return Ok(());
         }
-        let pages = self.checkpoint.facts.pages_per_segment;
+        let pages = self.checkpoint.facts.layout.pages_per_segment;
         let first = begin.max(segment * pages);
         let pages = first..end.min((segment + 1) * pages);
         let file = tiers.segments.begin_copy(segment, directory)?;

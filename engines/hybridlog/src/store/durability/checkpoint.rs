@@ -135,7 +135,7 @@ impl RunningCheckpoint {
             Some(index) if index.is_reusable(tiers, &table, tail_page) => (index, Phase::CloseTail),
             _ => {
                 let shape = IndexShape {
-                    engine: facts.engine,
+                    engine: facts.layout.engine,
                     primaries: table.primaries(),
                     overflow_used: table.overflow_in_use(),
                     overflow_operations: table.overflow_operations(),

@@ -423,10 +423,10 @@ fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result
     let fs = &host.fs;
     let directory = config.directory.as_str();
     let (facts, records) = Facts::open(&**fs, directory, current.number)?;
-    let config = config.clone().with_pages(Some(facts.page_bytes));
+    let config = config.clone().with_pages(Some(facts.layout.page_bytes));
     config.check()?;
-    if facts.page_bytes != config.page_bytes {
-        let message = format!("page: the data was written with {}", facts.page_bytes);
+    if facts.layout.page_bytes != config.page_bytes {
+        let message = format!("page: the data was written with {}", facts.layout.page_bytes);
         return Err(Error::invalid("hybridlog.open", message).with_file(directory));
     }
     if facts.keyspaces.len() > config.keyspaces as usize {
@@ -434,7 +434,7 @@ fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result
         return Err(Error::invalid("hybridlog.open", message).with_file(directory));
     }
     let end = LogicalAddress::new(facts.end_page, 0, config.page_words_log2());
-    let (shape, mut index) = IndexShape::open(&**fs, directory, facts.index, facts.engine)?;
+    let (shape, mut index) = IndexShape::open(&**fs, directory, facts.index, facts.layout.engine)?;
     let path = join(directory, &checkpoint_file::index_name(facts.index));
     let damaged = |what| Error::corruption("hybridlog.open", what, &path, 0);
     let table = Table::of_image(
@@ -452,11 +452,7 @@ fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result
         scan_from: facts.scan_from,
         is_shared: table.was_shared(),
     };
-    let layout = Layout {
-        page_bytes: facts.page_bytes,
-        pages_per_segment: facts.pages_per_segment,
-        engine: facts.engine,
-    };
+    let layout = facts.layout;
     let tier = open_objects(host, &config, layout)?;
     let segments = Segments::open(Arc::clone(fs), directory, layout, facts.pages.clone(), tier)?;
     let checkpoint = Some(LoadedCheckpoint { number: current.number, index_file, records });

@@ -1,7 +1,7 @@
 //! [`Syncs`]: file syncs that the upkeep job polls instead of waiting for them.
 
 use std::pin::Pin;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use ferrokit_engine::{Op, Result};
 
@@ -18,13 +18,9 @@ impl Syncs {
     pub(super) fn poll(&mut self, waker: &Waker) -> Poll<Result<()>> {
         let mut context = Context::from_waker(waker);
         while let Some(last) = self.0.last_mut() {
-            match Pin::new(last).poll(&mut context) {
-                Poll::Pending => return Poll::Pending,
-                Poll::Ready(result) => {
-                    self.0.pop();
-                    result?;
-                }
-            }
+            let result = ready!(Pin::new(last).poll(&mut context));
+            self.0.pop();
+            result?;
         }
         Poll::Ready(Ok(()))
     }

@@ -5,11 +5,11 @@
 //! while that record is in memory. A record on disk has no latch. But an edit moves it to memory
 //! first, which changes its index entry.
 
-use ferrokit_engine::{KeyspaceId, Op, Parts, Span};
+use ferrokit_engine::{KeyspaceId, Op, Parts, Seen, Span};
 
 use super::chain::{Cold, Found, Lookup};
 use super::long::{Manifest, damaged};
-use super::read::{Reading, lent};
+use super::read::lent;
 use super::scratch::Scratch;
 use crate::epoch::Guard;
 use crate::index::table::Access;
@@ -57,7 +57,7 @@ impl Store {
         key: &'a [u8],
         spans: &'a [Span],
         visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
-    ) -> Op<'a, Reading> {
+    ) -> Op<'a, Seen> {
         self.retry("get_parts", move |answers| {
             let mut bytes = Scratch::take();
             let (copied, ticket) = self.attempt("get_parts", |guard| {
@@ -71,7 +71,7 @@ impl Store {
             if let Some(copied) = copied {
                 visit(lent_parts(&bytes, copied, spans));
             }
-            Ok(Reading { found: usize::from(copied.is_some()), ticket })
+            Ok(Seen { found: usize::from(copied.is_some()), ticket })
         })
     }
 

@@ -6,7 +6,7 @@
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use ferrokit_engine::{CommitTicket, Entry as Lent, KeyspaceId, Op};
+use ferrokit_engine::{CommitTicket, Entry as Lent, KeyspaceId, Op, Seen};
 
 use super::chain::{Cold, Lookup};
 use super::scratch::Scratch;
@@ -17,14 +17,6 @@ use crate::keyspaces::KeyspaceMap;
 use crate::log::record::{Copied, Unreadable};
 use crate::store::cold::answers::{ColdAnswers, ColdRequest, ColdValue};
 use crate::store::{Name, Store, shown_expiry};
-
-/// The result of a read, with the ticket of the writes that it may have seen.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Reading {
-    /// How many keys were present.
-    pub(crate) found: usize,
-    pub(crate) ticket: CommitTicket,
-}
 
 type VisitOne<'a> = dyn FnMut(Lent<'_>) + Send + 'a;
 
@@ -38,11 +30,14 @@ impl Store {
         keyspace: KeyspaceId,
         key: &'a [u8],
         visit: &'a mut VisitOne<'a>,
-    ) -> Op<'a, Reading> {
+    ) -> Op<'a, Seen> {
         self.retry("get", move |answers| {
             let mut value = Scratch::take();
             let (copied, ticket) = self.read_now(keyspace, key, answers, &mut value)?;
-            Ok(show(copied, ticket, &value, visit))
+            if let Some(copied) = copied {
+                visit(lent(&value, copied));
+            }
+            Ok(Seen { found: usize::from(copied.is_some()), ticket })
         })
     }
 
@@ -167,19 +162,6 @@ impl Store {
         out.extend_from_slice(&cold.value);
         self.resolve(answers, physical, cold.copied(), out, start)
     }
-}
-
-/// Passes the value, if there is one, to the visitor.
-fn show(
-    copied: Option<Copied>,
-    ticket: CommitTicket,
-    value: &[u8],
-    visit: &mut VisitOne<'_>,
-) -> Reading {
-    if let Some(copied) = copied {
-        visit(lent(value, copied));
-    }
-    Reading { found: usize::from(copied.is_some()), ticket }
 }
 
 pub(crate) fn lent(value: &[u8], copied: Copied) -> Lent<'_> {

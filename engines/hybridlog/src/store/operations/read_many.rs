@@ -6,9 +6,9 @@
 use std::ops::ControlFlow::{Break, Continue};
 use std::ops::Range;
 
-use ferrokit_engine::{CommitTicket, Entry as Lent, KeyspaceId, Op};
+use ferrokit_engine::{CommitTicket, Entry as Lent, KeyspaceId, Op, Seen};
 
-use super::read::{Reading, lent};
+use super::read::lent;
 use super::scratch::Scratch;
 use crate::epoch::Guard;
 use crate::index::entry::{Control, Entry};
@@ -57,7 +57,7 @@ impl Store {
         keyspace: KeyspaceId,
         keys: &'a [&'a [u8]],
         visit: &'a mut VisitMany<'a>,
-    ) -> Op<'a, Reading> {
+    ) -> Op<'a, Seen> {
         self.retry("get_many", move |answers| self.read_many_now(keyspace, keys, answers, visit))
     }
 
@@ -67,7 +67,7 @@ impl Store {
         keys: &[&[u8]],
         answers: &ColdAnswers,
         visit: &mut VisitMany<'_>,
-    ) -> Attempt<Reading> {
+    ) -> Attempt<Seen> {
         let mut hits = Vec::with_capacity(keys.len());
         let mut scratch = Scratch::take();
         for _ in 0..OPTIMISTIC_TRIES {
@@ -78,7 +78,7 @@ impl Store {
             })?;
             if let Some(ticket) = read {
                 visit_all(&hits, &scratch, visit);
-                return Ok(Reading { found: hits.len(), ticket });
+                return Ok(Seen { found: hits.len(), ticket });
             }
         }
         drop(scratch);
@@ -193,7 +193,7 @@ impl Store {
         keys: &[&[u8]],
         answers: &ColdAnswers,
         visit: &mut VisitMany<'_>,
-    ) -> Attempt<Reading> {
+    ) -> Attempt<Seen> {
         let keyspaces = self.keyspaces.load(guard)?;
         let physical = keyspaces.of(keyspace)?.id();
         let names: Vec<Name<'_>> = keys.iter().map(|key| self.name(physical, key)).collect();
@@ -210,7 +210,7 @@ impl Store {
         }
         drop(latches);
         visit_all(&hits, &scratch, visit);
-        Ok(Reading { found: hits.len(), ticket: self.ticket_of_all(keyspaces, &names) })
+        Ok(Seen { found: hits.len(), ticket: self.ticket_of_all(keyspaces, &names) })
     }
 
     fn ticket_of_all(&self, keyspaces: &KeyspaceMap, names: &[Name<'_>]) -> CommitTicket {

@@ -10,8 +10,11 @@
 
 use std::ops::{Range, RangeInclusive};
 
-use ferrokit_engine::{CommitTicket, Entry as Lent, KeyspaceId, Op, damage};
+use ferrokit_engine::{
+    CommitTicket, Entry as Lent, Error, KeyspaceId, Op, Result, SweepCursor, Swept, damage,
+};
 
+use super::read::lent;
 use crate::epoch::Guard;
 use crate::index::entry::KeyHash;
 use crate::index::table::{Access, Slot, Table};
@@ -21,7 +24,7 @@ use crate::key_list::ListState;
 use crate::keyspaces::PhysicalKeyspace;
 use crate::log::record::{Copied, Record, Unreadable};
 use crate::store::cold::answers::{ColdAnswers, ColdRequest};
-use crate::store::{Name, Store, shown_expiry};
+use crate::store::{Name, Store};
 
 /// The records examined per entry of the budget. Bounds the work if most are of other keyspaces.
 const RECORDS_PER_ENTRY: usize = 16;
@@ -44,17 +47,8 @@ pub(crate) enum LongValuesSwept {
     Empty,
 }
 
-/// The result of one call of a sweep.
-pub(crate) struct SweptBuckets {
-    /// The cursor to go on from; `None` at the end.
-    pub(crate) next: Option<u32>,
-    /// Entries visited.
-    pub(crate) visited: usize,
-    /// The ticket of the writes that the sweep may have seen.
-    pub(crate) ticket: CommitTicket,
-}
-
 /// The state of one call of a sweep, kept between attempts.
+#[derive(Default)]
 struct Sweep {
     long_values: LongValuesSwept,
     keyspace: KeyspaceId,
@@ -156,25 +150,12 @@ impl Store {
         cursor: u32,
         budget: usize,
         visit: &'a mut VisitKey<'a>,
-    ) -> Op<'a, SweptBuckets> {
+    ) -> Op<'a, Swept> {
         let records = budget.saturating_mul(RECORDS_PER_ENTRY).max(RECORDS_MIN);
         let buckets = records.saturating_mul(BUCKETS_PER_RECORD);
         let budget = budget.max(1);
-        let ticket = CommitTicket::NONE;
-        let visited = 0;
-        let expired = Vec::new();
-        let is_over = false;
-        let mut sweep = Sweep {
-            long_values,
-            keyspace,
-            cursor,
-            budget,
-            buckets,
-            visited,
-            expired,
-            is_over,
-            ticket,
-        };
+        let mut sweep =
+            Sweep { long_values, keyspace, cursor, budget, buckets, ..Sweep::default() };
         self.retry("sweep", move |answers| self.sweep_now(&mut sweep, answers, visit))
     }
 
@@ -183,7 +164,7 @@ impl Store {
         sweep: &mut Sweep,
         answers: &mut ColdAnswers,
         visit: &mut VisitKey<'_>,
-    ) -> Attempt<SweptBuckets> {
+    ) -> Attempt<Swept> {
         let mut collected = Collected { long_values: sweep.long_values, ..Collected::default() };
         if sweep.cursor == 0 && !sweep.is_over {
             self.begin_learning(sweep.keyspace)?;
@@ -200,11 +181,7 @@ impl Store {
             answers.clear();
             for (key, value) in &collected.entries {
                 let Some((value, copied)) = value else { continue };
-                let entry = Lent {
-                    value: &collected.bytes[value.clone()],
-                    expire_at: shown_expiry(copied.expire_at),
-                    sequence: None,
-                };
+                let entry = lent(&collected.bytes[value.clone()], *copied);
                 visit(&collected.bytes[key.clone()], entry);
                 sweep.visited += 1;
             }
@@ -221,10 +198,10 @@ impl Store {
         if !sweep.expired.is_empty() {
             return Err(Interrupt::ReadExpired(std::mem::take(&mut sweep.expired)));
         }
-        let next = Some(sweep.cursor).filter(|cursor| *cursor != 0);
+        let next = (sweep.cursor != 0).then(|| encode_cursor(sweep.cursor));
         let keys = self.journal().map_or(CommitTicket::NONE, Journal::ticket_all);
         let ticket = sweep.ticket.join(keys);
-        Ok(SweptBuckets { next, visited: sweep.visited, ticket })
+        Ok(Swept { next, visited: sweep.visited, ticket })
     }
 
     /// Lets this sweep learn the keyspace's list, if it should have one.
@@ -482,6 +459,22 @@ fn positions(cursor: u32, primaries: u64) -> RangeInclusive<u32> {
 fn next_cursor(cursor: u32, primaries: u64) -> u32 {
     let mask = (primaries - 1) as u32;
     ((cursor | !mask).reverse_bits().wrapping_add(1)).reverse_bits()
+}
+
+/// The first byte of a cursor: its format.
+const CURSOR_FORMAT: u8 = 1;
+
+fn encode_cursor(cursor: u32) -> SweepCursor {
+    let [a, b, c, d] = cursor.to_le_bytes();
+    SweepCursor::from_bytes(&[CURSOR_FORMAT, a, b, c, d])
+}
+
+pub(crate) fn decode_cursor(cursor: &SweepCursor) -> Result<u32> {
+    match *cursor.as_bytes() {
+        [] => Ok(0),
+        [CURSOR_FORMAT, a, b, c, d] => Ok(u32::from_le_bytes([a, b, c, d])),
+        _ => Err(Error::invalid("sweep", "the cursor is not one of this engine")),
+    }
 }
 
 #[cfg(test)]

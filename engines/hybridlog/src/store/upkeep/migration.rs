@@ -18,6 +18,7 @@ use std::collections::VecDeque;
 use std::future::Future;
 use std::ops::Range;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -71,8 +72,7 @@ enum Moving {
     /// The tier has not been searched for orphaned objects yet.
     #[default]
     Unswept,
-    /// Unfinished uploads are being removed.
-    Clearing(Op<'static, ()>),
+    /// Unfinished uploads are being removed, and then the objects are listed.
     Listing(Op<'static, Vec<ObjectEntry>>),
     /// No segment is being moved.
     Idle,
@@ -141,8 +141,7 @@ impl Migration {
 
     /// Whether all obsolete and orphaned objects are gone. If not, the job is going to be woken.
     pub(super) fn has_deleted_all(&mut self, tiers: &Tiers) -> Result<bool> {
-        let is_sweeping =
-            matches!(self.moving, Moving::Unswept | Moving::Clearing(_) | Moving::Listing(_));
+        let is_sweeping = matches!(self.moving, Moving::Unswept | Moving::Listing(_));
         if is_sweeping || !self.unneeded.is_empty() {
             return self.check_tier(tiers).map(|()| false);
         }
@@ -170,23 +169,12 @@ impl Migration {
         match std::mem::replace(&mut self.moving, Moving::Idle) {
             Moving::Unswept => {
                 let clearing = objects.tier.remove_unfinished(&objects.prefix());
-                self.moving = Moving::Clearing(clearing);
-                Ok(Progress::More)
-            }
-            Moving::Clearing(mut clearing) => {
-                match poll(tiers, &mut clearing) {
-                    None => {
-                        self.moving = Moving::Clearing(clearing);
-                        return Ok(Progress::Idle);
-                    }
-                    Some(Ok(())) => {
-                        self.moving = Moving::Listing(objects.tier.list(&objects.prefix()));
-                    }
-                    Some(Err(error)) => {
-                        self.moving = Moving::Unswept;
-                        return Ok(self.failed(tiers, &error));
-                    }
-                }
+                let tier = Arc::clone(&objects.tier);
+                let prefix = objects.prefix();
+                self.moving = Moving::Listing(Op::pending(async move {
+                    clearing.await?;
+                    tier.list(&prefix).await
+                }));
                 Ok(Progress::More)
             }
             Moving::Listing(mut listing) => {
@@ -378,8 +366,7 @@ impl Migration {
     /// Advances the deletion of unneeded objects.
     fn delete(&mut self, tiers: &Tiers, objects: &Objects) -> Progress {
         if self.deleting.is_none() {
-            let Some(name) = self.unneeded.front() else { return Progress::Idle };
-            self.deleting = Some(objects.tier.delete(name));
+            self.deleting = self.unneeded.front().map(|name| objects.tier.delete(name));
         }
         let Some(deleting) = &mut self.deleting else { return Progress::Idle };
         let Some(deleted) = poll(tiers, deleting) else { return Progress::Idle };

@@ -60,6 +60,7 @@ pub(crate) struct Upkeep {
 }
 
 /// The tasks of an engine with a directory.
+#[derive(Default)]
 struct DiskTasks {
     checkpointer: Checkpointer,
     backups: Backups,
@@ -96,16 +97,7 @@ impl Upkeep {
             checkpointer.schedule(disk);
             space.resize_reserve(disk);
         }
-        let tasks = DiskTasks {
-            checkpointer,
-            backups: Backups::default(),
-            purge: Purge::default(),
-            migration: Migration::default(),
-            resident: ResidentCompaction::default(),
-            compaction: DiskCompaction::default(),
-            space,
-            erasure: Erasure::default(),
-        };
+        let tasks = DiskTasks { checkpointer, space, ..DiskTasks::default() };
         Self { growth: IndexGrowth::default(), disk_tasks: Some(tasks) }
     }
 

@@ -27,6 +27,7 @@ use crate::store::tiers::{Tiers, stalled};
 
 /// The state of paging. Writers ask for frames here. Recovery moves the pages until the upkeep job
 /// begins.
+#[derive(Default)]
 pub(crate) struct Paging {
     /// Pages before this one are in their segments.
     flushed_page: AtomicU64,
@@ -42,13 +43,7 @@ pub(crate) struct Paging {
 
 impl Paging {
     pub(crate) fn new(flushed_page: u64) -> Self {
-        Self {
-            flushed_page: AtomicU64::new(flushed_page),
-            cached_from: AtomicU64::new(0),
-            wanted_frames: AtomicU64::new(0),
-            lent_frames: Arc::default(),
-            is_blocked: AtomicBool::new(false),
-        }
+        Self { flushed_page: AtomicU64::new(flushed_page), ..Self::default() }
     }
 
     /// Pages before this one are in their segments.

@@ -74,6 +74,7 @@ pub(crate) fn owner_suffix(piece: &[u8]) -> Option<&[u8]> {
 }
 
 /// Allocates the ids of long values. Tracks the values being written, and the keys that have any.
+#[derive(Default)]
 pub(crate) struct LongValues {
     pub(crate) readers: Arc<LongReaders>,
     next_id: AtomicU64,
@@ -86,13 +87,7 @@ pub(crate) struct LongValues {
 impl LongValues {
     /// `first_id` is random, so that ids do not collide with those from before a restart.
     pub(crate) fn new(first_id: u64) -> Self {
-        Self {
-            readers: Arc::default(),
-            next_id: AtomicU64::new(first_id),
-            unlinked: Mutex::default(),
-            keys: Mutex::default(),
-            has_keys: AtomicBool::new(false),
-        }
+        Self { next_id: AtomicU64::new(first_id), ..Self::default() }
     }
 
     fn lock_keys(&self) -> MutexGuard<'_, HashMap<(u64, u64), u64>> {
