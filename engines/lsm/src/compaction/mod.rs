@@ -81,15 +81,15 @@ pub(crate) fn run(tree: &Arc<Tree>, schedule: &Schedule) -> JobProgress {
             tree.compaction_failure.set(tree, Some(error));
         }
         // A flush may have failed only because this compaction held the reserve.
-        tree.jobs.wake_flush();
+        tree.jobs.flush.wake();
         // The schedule knows what is still worth trying.
         return JobProgress::More;
     }
     tree.compaction_failure.set(tree, None);
     // The compaction may have made space for a failed flush, and the reserve follows the tables.
-    tree.jobs.wake_flush();
+    tree.jobs.flush.wake();
     // Other jobs may have waited for the tables of this compaction.
-    tree.jobs.wake_compact();
+    tree.jobs.compact.wake();
     JobProgress::More
 }
 

@@ -64,7 +64,7 @@ impl Default for Schedule {
             purges: PurgeSearch::default(),
             last_write: Mutex::default(),
             last_read: Mutex::default(),
-            alarm: Alarm::new(|tree| tree.jobs.wake_compact()),
+            alarm: Alarm::new(|tree| tree.jobs.compact.wake()),
         }
     }
 }
@@ -174,7 +174,7 @@ impl Schedule {
         let Some(picked) = picked else {
             if context.lacks_room.get() && !is_short {
                 // The next step looks for a purge.
-                tree.jobs.wake_compact();
+                tree.jobs.compact.wake();
             } else if running.is_empty() && restriction.allowed == Allowed::All {
                 self.is_reclaiming.fetch_and(tree.is_flushing(&view), Ordering::Relaxed);
                 note_nothing_to_do(tree, context.lacks_room.get());
@@ -193,7 +193,7 @@ impl Schedule {
         running.push(Arc::clone(&begun));
         tree.is_compacting.store(true, Ordering::SeqCst);
         // Other jobs can take parts of it, or start another compaction.
-        tree.jobs.wake_compact();
+        tree.jobs.compact.wake();
         Some((begun, range))
     }
 
@@ -274,7 +274,7 @@ impl Schedule {
             }
         } else if key.sequence > view.sealed_sequence() {
             // The new writes may have removed what the failed flush had to write.
-            tree.jobs.wake_flush();
+            tree.jobs.flush.wake();
         }
         is_flushing()
     }

@@ -104,7 +104,7 @@ impl Lab {
     }
 
     fn wake(&self) {
-        self.engine.tree().jobs.wake_compact();
+        self.engine.tree().jobs.compact.wake();
         self.host.settle();
     }
 

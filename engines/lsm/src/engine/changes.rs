@@ -6,12 +6,10 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{
-    Change, ChangeFeed, ChangePosition, Changes, Delta, DeltaFeed, Error, ErrorKind, LogHistory,
-    Op, Result, Sequence,
+    ChangeFeed, ChangePosition, Changes, Delta, DeltaFeed, Error, ErrorKind, LogHistory, Op,
+    Result, Sequence,
 };
-use ferrokit_storage::{
-    Appended, DurableCore, LogDeltaFeed, LogFeed, LogPosition, LogReader, OpenFeed,
-};
+use ferrokit_storage::{Appended, DurableCore, LogDeltaFeed, LogPosition, OpenFeed};
 
 use super::LsmEngine;
 use crate::records::wal;
@@ -36,16 +34,12 @@ impl Changes for LsmEngine {
 
     fn subscribe(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn ChangeFeed>> {
         let opened = open(self.tree(), from, DurableCore::open_feed);
-        Op::Ready(opened.map(|(reader, feed)| Box::new(LogFeed::new(reader, decode, feed)) as _))
+        Op::Ready(opened.map(|feed| Box::new(feed.into_changes()) as _))
     }
 
     fn subscribe_deltas(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn DeltaFeed>> {
         let opened = open(self.tree(), from, DurableCore::open_delta_feed);
-        Op::Ready(
-            opened.map(|(reader, feed)| {
-                Box::new(LogDeltaFeed::new(reader, decode_deltas, feed)) as _
-            }),
-        )
+        Op::Ready(opened.map(|feed| Box::new(feed) as _))
     }
 }
 
@@ -53,7 +47,7 @@ fn open(
     tree: &Arc<Tree>,
     from: Option<ChangePosition>,
     open_feed: fn(&DurableCore) -> OpenFeed,
-) -> Result<(LogReader, OpenFeed)> {
+) -> Result<LogDeltaFeed<OpenFeed>> {
     tree.core.check_open("lsm.subscribe")?;
     // Taken so that every write after the position of the feed is logged.
     let _writer = tree.lock_writer();
@@ -63,13 +57,8 @@ fn open(
     if is_first {
         tree.expiry_schedule.restart();
     }
-    tree.jobs.wake_expire();
-    Ok((reader, feed))
-}
-
-fn decode(at: Appended, bytes: &[u8]) -> Result<(Option<Sequence>, Vec<Change<'_>>)> {
-    let (sequence, deltas) = decode_deltas(at, bytes)?;
-    Ok((sequence, deltas.into_iter().map(Delta::into_change).collect::<Result<_>>()?))
+    tree.jobs.expire.wake();
+    Ok(LogDeltaFeed::new(reader, decode_deltas, feed))
 }
 
 fn decode_deltas(at: Appended, bytes: &[u8]) -> Result<(Option<Sequence>, Vec<Delta<'_>>)> {

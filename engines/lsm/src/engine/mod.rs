@@ -46,15 +46,24 @@ impl LsmEngine {
         let jobs = maintenance::start(&tree, &maintenance)?;
         let view = tree.view.load_full();
         if !view.sealed.is_empty() {
-            tree.jobs.wake_flush();
+            tree.jobs.flush.wake();
         }
         if !view.table_set.is_empty() {
-            tree.jobs.wake_compact();
+            tree.jobs.compact.wake();
         }
         if ExpirySchedule::is_wanted(&tree) {
-            tree.jobs.wake_expire();
+            tree.jobs.expire.wake();
         }
         Ok(Arc::new(Self { tree, maintenance, jobs }))
+    }
+
+    fn start_checkpoint(&self, base: Option<&str>, directory: &str) -> Op<'_, CheckpointInfo> {
+        let base = base.map(|base| self.tree.host.fs.absolute(base)).transpose();
+        let directory = self.tree.host.fs.absolute(directory);
+        let queue = &self.maintenance.checkpoints;
+        let request =
+            base.and_then(|base| Ok(checkpoint::request(&self.tree, queue, directory?, base)));
+        request.map_or_else(Op::err, Op::pending)
     }
 
     pub(crate) fn tree(&self) -> &Arc<Tree> {
@@ -73,7 +82,6 @@ impl Drop for LsmEngine {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl KvRead for LsmEngine {
     fn get_with<'a>(
         &'a self,
@@ -93,10 +101,6 @@ impl KvRead for LsmEngine {
         visit: &'a mut (dyn FnMut(usize, Entry<'_>) + Send + 'a),
     ) -> Op<'a, Seen> {
         reads::get_many(&self.tree, ReadAt::Now, keyspace, keys, options, visit)
-    }
-
-    fn prefetch(&self, _: KeyspaceId, _: &[&[u8]]) -> bool {
-        false
     }
 
     fn sweep<'a>(
@@ -185,28 +189,11 @@ impl Snapshots for LsmEngine {
 
 impl Checkpoint for LsmEngine {
     fn checkpoint<'a>(&'a self, directory: &'a str) -> Op<'a, CheckpointInfo> {
-        match self.tree.host.fs.absolute(directory) {
-            Ok(directory) => Op::pending(checkpoint::request(
-                &self.tree,
-                &self.maintenance.checkpoints,
-                directory,
-                None,
-            )),
-            Err(error) => Op::err(error),
-        }
+        self.start_checkpoint(None, directory)
     }
 
     fn checkpoint_upon<'a>(&'a self, base: &'a str, directory: &'a str) -> Op<'a, CheckpointInfo> {
-        let fs = &self.tree.host.fs;
-        match fs.absolute(base).and_then(|base| Ok((base, fs.absolute(directory)?))) {
-            Ok((base, directory)) => Op::pending(checkpoint::request(
-                &self.tree,
-                &self.maintenance.checkpoints,
-                directory,
-                Some(base),
-            )),
-            Err(error) => Op::err(error),
-        }
+        self.start_checkpoint(Some(base), directory)
     }
 
     fn can_flush(&self) -> bool {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use ferrokit_engine::{Capabilities, Durability, Error, ErrorKind, Result, Tier, UnixMillis};
 use ferrokit_storage::atomic_file::{join, remove_temporaries_of};
 use ferrokit_storage::{
-    Appended, DurableCore, Host, LOCK_FILE_NAME, Log, LogConfig, LogPosition, OpenMode, identity,
+    Appended, DurableCore, Host, Log, LogConfig, LogPosition, OpenMode, identity,
 };
 
 use crate::compaction::plan::Claims;
@@ -188,22 +188,14 @@ impl Files {
     }
 }
 
-/// Whether a file is a table or a value file.
-fn is_of_tables(name: &str) -> bool {
-    sst::id_of(name).or(value_log::id_of(name)).is_some()
-}
-
 fn refuse_stray_tables(host: &Host, directory: &str) -> Result<()> {
-    let stray = host.fs.list(directory)?.into_iter().find(|entry| is_of_tables(&entry.name));
-    match stray {
-        None => Ok(()),
-        Some(entry) => Err(Error::corruption(
-            "lsm.open",
-            "a table without CURRENT: an unfinished checkpoint or a damaged tree",
-            &join(directory, &entry.name),
-            0,
-        )),
+    for entry in host.fs.list(directory)? {
+        if sst::id_of(&entry.name).or(value_log::id_of(&entry.name)).is_some() {
+            let what = "a table without CURRENT: an unfinished checkpoint or a damaged tree";
+            return Err(Error::corruption("lsm.open", what, &join(directory, &entry.name), 0));
+        }
     }
+    Ok(())
 }
 
 fn holds_segments(host: &Host, log_directory: &str) -> Result<bool> {
@@ -269,7 +261,7 @@ fn remove_strays(host: &Host, directory: &str, files: &Files, number: u64) -> Re
             (_, Some(id)) => !files.value_files.contains(&id),
             _ => manifest_number(name).is_some() && name != current,
         };
-        if is_stray && entry.name != CURRENT_FILE_NAME && entry.name != LOCK_FILE_NAME {
+        if is_stray {
             host.fs.remove_file(&join(directory, &entry.name))?;
         }
     }

@@ -45,7 +45,7 @@ pub(crate) fn collect(tree: &Tree) -> Stats {
     let is_blocked = admission::is_blocked(tree);
     // A health check may have sent away all writers, whose refusals make the jobs try again.
     if is_blocked || tree.flush_failure.is_out_of_space() {
-        tree.jobs.wake_flush();
+        tree.jobs.flush.wake();
     }
     if is_blocked || tree.lacks_space() {
         tree.retry_compactions();

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use ferrokit_engine::{CheckpointInfo, Error, ErrorKind, Result, Sequence};
-use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::atomic_file::{join, try_link};
 use ferrokit_storage::{Fs, OpenMode, Progress as JobProgress, identity};
 
 use super::flush::flush_all;
@@ -87,7 +87,7 @@ pub(crate) async fn request(
     flush_all(tree).await?;
     let request = Arc::new(Request { directory, base, answer: Mutex::new(None), _slot: slot });
     queue.push(Arc::clone(&request));
-    tree.jobs.wake_checkpoint();
+    tree.jobs.checkpoint.wake();
     let answer = || request.answer.lock().unwrap_or_else(PoisonError::into_inner).take();
     tree.wait_for("lsm.checkpoint", answer).await?
 }
@@ -189,9 +189,9 @@ impl Added {
         let own = join(&tree.config.directory, name);
         let new = join(directory, name);
         let bytes = fs.open(&own, OpenMode::Read)?.len()?;
-        let is_linked = is_linked(fs, &own, &new)?
+        let is_linked = try_link(fs, &own, &new)?
             || match base.map(|base| join(base, name)) {
-                Some(old) => is_same(&own, &old) && is_linked(fs, &old, &new)?,
+                Some(old) => is_same(&own, &old) && try_link(fs, &old, &new)?,
                 None => false,
             };
         if !is_linked {
@@ -218,19 +218,8 @@ fn is_same(fs: &dyn Fs, path: &str, table: &Table) -> bool {
     })
 }
 
-/// Creates a hard link. Returns whether that was possible.
-fn is_linked(fs: &dyn Fs, from: &str, to: &str) -> Result<bool> {
-    match fs.hard_link(from, to) {
-        Ok(()) => Ok(true),
-        // Links to another device are not possible. If anything else is wrong, copying will report
-        // it.
-        Err(error) if matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::Io) => Ok(false),
-        Err(error) => Err(error),
-    }
-}
-
 pub(crate) fn link_or_copy(fs: &dyn Fs, from: &str, to: &str) -> Result<()> {
-    if is_linked(fs, from, to)? { Ok(()) } else { copy(fs, from, to) }
+    if try_link(fs, from, to)? { Ok(()) } else { copy(fs, from, to) }
 }
 
 fn copy(fs: &dyn Fs, from: &str, to: &str) -> Result<()> {

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 
 use ferrokit_engine::{Error, ErrorKind, Op, Result};
-use ferrokit_storage::atomic_file::{join, remove_temporaries_of};
+use ferrokit_storage::atomic_file::{join, remove_if_present, remove_temporaries_of};
 use ferrokit_storage::lost::refuse_lost_files;
 
 use super::flush::flush_all;
@@ -43,7 +43,7 @@ impl Erasures {
         let work = Op::pending(erase(Arc::clone(tree), Arc::clone(schedule)));
         self.lock().retain(|request| request.answer.strong_count() > 0);
         self.lock().push_back(Request { work, answer: Arc::downgrade(&answer) });
-        tree.jobs.wake_checkpoint();
+        tree.jobs.checkpoint.wake();
         tree.wait_for(OPERATION, || answer.get().cloned()).await?
     }
 
@@ -52,7 +52,7 @@ impl Erasures {
         loop {
             let Some(mut request) = self.lock().pop_front() else { return };
             let Some(answer) = request.answer.upgrade() else { continue };
-            let waker = alarm::waker(tree, |tree| tree.jobs.wake_checkpoint());
+            let waker = alarm::waker(tree, |tree| tree.jobs.checkpoint.wake());
             let polled = Pin::new(&mut request.work).poll(&mut Context::from_waker(&waker));
             let Poll::Ready(result) = polled else {
                 self.lock().push_front(request);
@@ -125,7 +125,7 @@ async fn rewrite_tables(tree: &Arc<Tree>, schedule: &Schedule, erased: Erased) -
             return Some(Err(Error::corruption(OPERATION, what, file.path(), 0)));
         }
         tree.snapshots.wake_at_removal(progress_waker(tree));
-        tree.jobs.wake_compact();
+        tree.jobs.compact.wake();
         tree.compaction_failure.get().map(Err)
     };
     tree.wait_for(OPERATION, look).await?
@@ -143,7 +143,7 @@ fn forget_key_ranges(tree: &Tree, map: &KeyspaceMap) -> Result<()> {
     table_set.range_deletes = Arc::new(table_set.range_deletes.without(is_cleared));
     holes::write(fs, directory, &table_set.holes)?;
     if table_set.holes.is_empty() {
-        remove_if_present(tree, &join(directory, HOLES_FILE_NAME))?;
+        remove_if_present(fs, &join(directory, HOLES_FILE_NAME))?;
     }
     remove_temporaries_of(fs, directory, &[HOLES_FILE_NAME])?;
     let mut state = manifest.state().clone();
@@ -170,7 +170,7 @@ async fn await_removals(tree: &Arc<Tree>) -> Result<()> {
     let mut awaited = files_outside(tree)?;
     let mut are_gone = || {
         for path in tree.table_context.unremoved_files(progress_waker(tree)) {
-            remove_if_present(tree, &path)?;
+            remove_if_present(&*tree.host.fs, &path)?;
         }
         awaited = &awaited & &files_outside(tree)?;
         Ok::<_, Error>(awaited.is_empty().then_some(()))
@@ -194,8 +194,4 @@ fn files_outside(tree: &Tree) -> Result<HashSet<u64>> {
 /// Makes [`Tree::wait_for`] look again.
 fn progress_waker(tree: &Arc<Tree>) -> Waker {
     alarm::waker(tree, |tree| tree.core.progress().notify())
-}
-
-fn remove_if_present(tree: &Tree, path: &str) -> Result<()> {
-    if tree.host.fs.exists(path)? { tree.host.fs.remove_file(path) } else { Ok(()) }
 }

@@ -47,7 +47,7 @@ pub(crate) fn begin_flush(tree: &Tree) -> u64 {
     if tree.flush_failure.get().is_some() {
         // The flush is tried again, and callers get an error only if it fails again.
         tree.flush_failure.set(tree, None);
-        tree.jobs.wake_flush();
+        tree.jobs.flush.wake();
     }
     target
 }
@@ -91,7 +91,7 @@ pub(crate) fn run(tree: &Arc<Tree>, late_trim: &LateTrim, on_end: impl FnOnce())
             let is_out_of_space = error.kind() == ErrorKind::OutOfSpace;
             tree.flush_failure.set(tree, Some(error));
             // Compactions may wait for this flush.
-            tree.jobs.wake_compact();
+            tree.jobs.compact.wake();
             match is_out_of_space && can_be_widened(tree, &batch) {
                 true => JobProgress::More,
                 false => JobProgress::Idle,

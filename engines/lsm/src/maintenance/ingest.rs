@@ -521,7 +521,7 @@ fn install(
         applied?;
         if let Some(earliest) = earliest {
             tree.expiry_schedule.forget_from(earliest);
-            tree.jobs.wake_expire();
+            tree.jobs.expire.wake();
         }
         // Includes the memtable that the ingest has sealed.
         let view = tree.view.load();

@@ -33,7 +33,7 @@ impl LateTrim {
     pub(crate) fn poll(&self, tree: &Arc<Tree>) {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let Some((flushed, sync)) = &mut *waiting else { return };
-        let waker = alarm::waker(tree, |tree| tree.jobs.wake_flush());
+        let waker = alarm::waker(tree, |tree| tree.jobs.flush.wake());
         if let Poll::Ready(synced) = Pin::new(sync).poll(&mut Context::from_waker(&waker)) {
             if let Err(error) = synced.and_then(|()| tree.core.log().trim(*flushed)) {
                 tracing::warn!(%error, "the log could not be trimmed");

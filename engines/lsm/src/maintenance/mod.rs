@@ -95,8 +95,8 @@ pub(crate) fn start(tree: &Arc<Tree>, state: &Arc<Maintenance>) -> Result<Vec<Ar
         }
         let same = handles.iter().skip(first).map(Arc::downgrade).collect();
         // The slot is empty, because jobs are started only once.
-        let _ = slot.set(same);
+        let _ = slot.0.set(same);
     }
-    tree.table_context.set_remover(alarm::waker(tree, |tree| tree.jobs.wake_compact()));
+    tree.table_context.set_remover(alarm::waker(tree, |tree| tree.jobs.compact.wake()));
     Ok(handles)
 }

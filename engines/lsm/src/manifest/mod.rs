@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
 use ferrokit_primitives::sort;
-use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::atomic_file::{create_anew, join};
 use ferrokit_storage::{File, Fs, OpenMode, replace_file};
 
 pub(crate) use self::edit::{Edit, Progress, TableRecord, TreeState};
@@ -65,7 +65,7 @@ pub(crate) struct Manifest {
 /// The state in the current manifest, and the manifest's number; `None` if there is no `CURRENT`.
 pub(crate) fn read_current(fs: &dyn Fs, directory: &str) -> Result<Option<(TreeState, u64)>> {
     let Some((number, path, bytes)) = read_current_bytes(fs, directory)? else { return Ok(None) };
-    Ok(Some((replay(&path, &bytes)?, number)))
+    Ok(Some((replay(&path, &bytes)?.0, number)))
 }
 
 /// The number, the path and the content of the current manifest.
@@ -107,13 +107,8 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<()> {
     replay("fuzz", bytes).map(drop)
 }
 
-/// Applies all edits of a manifest image.
-fn replay(path: &str, bytes: &[u8]) -> Result<TreeState> {
-    replay_to_end(path, bytes).map(|(state, _)| state)
-}
-
-/// As [`replay`]; also returns the end of the last intact record.
-fn replay_to_end(path: &str, bytes: &[u8]) -> Result<(TreeState, usize)> {
+/// Applies all edits of a manifest image. Also returns the end of the last intact record.
+fn replay(path: &str, bytes: &[u8]) -> Result<(TreeState, usize)> {
     let corrupt = |offset: usize, Malformed(what): Malformed| {
         Error::corruption("manifest.open", what, path, offset as u64)
     };
@@ -160,7 +155,7 @@ pub(crate) fn latest_manifest(fs: &dyn Fs, directory: &str) -> Result<Option<Tre
         let path = join(directory, &manifest_name(number));
         let bytes = read_whole(fs, &path, READ_BYTES_MAX);
         match bytes.as_ref().map_err(Error::clone).and_then(|bytes| replay(&path, bytes)) {
-            Ok(state) => return Ok(Some(state)),
+            Ok((state, _)) => return Ok(Some(state)),
             Err(error) if error.kind() == ErrorKind::VersionTooNew => return Err(error),
             // A manifest that was never completed has no record.
             Err(_) if bytes.as_ref().is_ok_and(|bytes| !holds_record(bytes)) => {}
@@ -261,11 +256,11 @@ impl Manifest {
         let Some((number, path, mut bytes)) = read_current_bytes(&**fs, directory)? else {
             return Ok(None);
         };
-        let (mut state, mut end) = replay_to_end(&path, &bytes)?;
+        let (mut state, mut end) = replay(&path, &bytes)?;
         if end < bytes.len() {
             // The record may look torn because of a read error.
             let again = read_whole(&**fs, &path, READ_BYTES_MAX)?;
-            let (state_again, end_again) = replay_to_end(&path, &again)?;
+            let (state_again, end_again) = replay(&path, &again)?;
             if end_again > end {
                 bytes = again;
                 state = state_again;
@@ -323,11 +318,7 @@ impl Manifest {
         number: u64,
         state: TreeState,
     ) -> Result<Self> {
-        if fs.exists(path)? {
-            // Left over from an attempt that failed.
-            fs.remove_file(path)?;
-        }
-        let file = fs.open(path, OpenMode::CreateNew)?;
+        let file = create_anew(&**fs, path)?;
         let mut bytes = Vec::new();
         bytes.extend_from_slice(&MAGIC);
         bytes.extend_from_slice(&version_for(&state).to_le_bytes());
@@ -454,8 +445,8 @@ mod tests {
     #[test]
     fn edits_round_trip_and_only_a_torn_record_is_dropped() {
         let (bytes, state) = three_edits();
-        assert_eq!(replay("m", &bytes).unwrap(), state);
-        let cut = replay("m", &bytes[..bytes.len() - 1]).unwrap();
+        assert_eq!(replay("m", &bytes).unwrap().0, state);
+        let (cut, _) = replay("m", &bytes[..bytes.len() - 1]).unwrap();
         assert_eq!(cut.tables.len(), 2);
         for bit in 0..(bytes.len() - 12) * 8 {
             let mut flipped = bytes.clone();

@@ -15,7 +15,7 @@ const PROBED_ENTRIES: usize = 256;
 
 /// The exact length or an estimate.
 pub(crate) fn keyspace_len(tree: &Tree, keyspace: KeyspaceId) -> Op<'_, KeyspaceLen> {
-    match len_now(tree, keyspace) {
+    match len_now(tree, keyspace).transpose() {
         Some(Ok(KeyspaceLen { entries: 0, exact: false })) => {
             return Op::start(probe(tree, keyspace));
         }
@@ -25,7 +25,7 @@ pub(crate) fn keyspace_len(tree: &Tree, keyspace: KeyspaceId) -> Op<'_, Keyspace
     Op::pending(async move {
         loop {
             let ticket = tree.core.progress().ticket();
-            match len_now(tree, keyspace) {
+            match len_now(tree, keyspace).transpose() {
                 Some(Ok(KeyspaceLen { entries: 0, exact: false })) => {
                     return probe(tree, keyspace).await;
                 }
@@ -59,22 +59,18 @@ async fn probe(tree: &Tree, keyspace: KeyspaceId) -> Result<KeyspaceLen> {
 }
 
 /// The answer, or `None` if a recount has to be awaited.
-fn len_now(tree: &Tree, keyspace: KeyspaceId) -> Option<Result<KeyspaceLen>> {
-    let checked = tree.core.check_open("lsm.keyspace_len").and_then(|()| {
-        tree.capabilities.with_partitions().check_keyspace("lsm.keyspace_len", keyspace)
-    });
-    if let Err(error) = checked {
-        return Some(Err(error));
-    }
+fn len_now(tree: &Tree, keyspace: KeyspaceId) -> Result<Option<KeyspaceLen>> {
+    tree.core.check_open("lsm.keyspace_len")?;
+    tree.capabilities.with_partitions().check_keyspace("lsm.keyspace_len", keyspace)?;
     let writer = tree.lock_writer();
     let view = tree.view.load_full();
     let physical = view.keyspaces.physical(keyspace);
     if physical == UNBOUND {
-        return Some(Ok(KeyspaceLen { entries: 0, exact: writer.counts.is_some() }));
+        return Ok(Some(KeyspaceLen { entries: 0, exact: writer.counts.is_some() }));
     }
     let Some(counts) = &writer.counts else {
         drop(writer);
-        return Some(Ok(KeyspaceLen { entries: estimate(&view, physical), exact: false }));
+        return Ok(Some(KeyspaceLen { entries: estimate(&view, physical), exact: false }));
     };
     let is_done = tree.recounts.is_done();
     if matches!(is_done, Ok(true)) {
@@ -82,10 +78,10 @@ fn len_now(tree: &Tree, keyspace: KeyspaceId) -> Option<Result<KeyspaceLen>> {
         let entries = u64::try_from(entries).unwrap_or(0);
         // The keys of a damaged block cannot be counted.
         let exact = tree.table_context.damage.is_empty();
-        return Some(Ok(KeyspaceLen { entries, exact }));
+        return Ok(Some(KeyspaceLen { entries, exact }));
     }
-    tree.jobs.wake_expire();
-    is_done.err().map(Err)
+    tree.jobs.expire.wake();
+    is_done.map(|_| None)
 }
 
 /// An estimate: puts minus deletes, over all tables and memtables. An entry that was overwritten

@@ -381,37 +381,52 @@ pub(crate) fn get_many<'a>(
 type VisitKeyed<'a> = dyn FnMut(&[u8], Entry<'_>) + Send + 'a;
 
 /// A scan that can go on after a fault.
-trait ResumableScan: Send {
-    fn run(
-        &mut self,
-        view: &View,
-        held: &HeldBlocks,
-        visit: &mut VisitKeyed<'_>,
-    ) -> Result<ScanEnd, Fault>;
-
-    /// The expired entries it met, and whether it stopped only because there were many.
-    fn take_expired(&mut self) -> (Vec<ExpiredVersion>, bool);
-
-    /// The underlying scan.
-    fn scan(&mut self) -> &mut Scan;
+///
+/// A sweep visits a keyspace in key order. It ends at the key that was the greatest when it began.
+/// Keys added after that were not present during the whole sweep, and could keep it from ending.
+struct ResumableScan {
+    /// Finds the end of a sweep; `None` once it is known.
+    end: Option<Box<Scan>>,
+    /// The expired entries that this scan met.
+    behind_end: Vec<ExpiredVersion>,
+    /// The greatest user key that a sweep visits.
+    last: Vec<u8>,
+    scan: Scan,
 }
 
-impl ResumableScan for Scan {
+impl ResumableScan {
     fn run(
         &mut self,
         view: &View,
         held: &HeldBlocks,
         visit: &mut VisitKeyed<'_>,
     ) -> Result<ScanEnd, Fault> {
-        Self::run(self, view, held, visit)
+        if let Some(end) = &mut self.end {
+            end.run(view, held, &mut |_, _| {})?;
+            self.scan.damage.append(&mut end.damage);
+            // Its expired entries are removed, too.
+            self.behind_end = end.take_expired().0;
+            let Some(last) = &end.last else { return Ok(ScanEnd::Exhausted) };
+            self.last = user_key(last).to_vec();
+            self.scan.end_at(last);
+            self.end = None;
+        }
+        self.scan.run(view, held, visit)
     }
 
+    /// The expired entries it met, and whether it stopped only because there were many.
     fn take_expired(&mut self) -> (Vec<ExpiredVersion>, bool) {
-        Self::take_expired(self)
+        let (mut expired, goes_on) = self.scan.take_expired();
+        expired.append(&mut self.behind_end);
+        (expired, goes_on)
     }
 
-    fn scan(&mut self) -> &mut Scan {
-        self
+    fn cursor(&self) -> Option<SweepCursor> {
+        let at = self.scan.last.as_ref()?;
+        let mut bytes = vec![SWEEP_CURSOR];
+        leb128::push_bytes(&mut bytes, &self.last);
+        bytes.extend_from_slice(user_key(at));
+        Some(SweepCursor::from_bytes(&bytes))
     }
 }
 
@@ -419,19 +434,19 @@ impl ResumableScan for Scan {
 fn run_resumable(
     tree: &Tree,
     point: &ReadPoint<'_>,
-    scan: &mut impl ResumableScan,
+    scan: &mut ResumableScan,
     held: &HeldBlocks,
     visit: &mut VisitKeyed<'_>,
 ) -> Result<ScanEnd, Fault> {
     loop {
         let end = scan.run(&point.view, held, visit);
-        scan.scan().damage.drain(..).try_for_each(damage::skip)?;
+        scan.scan.damage.drain(..).try_for_each(damage::skip)?;
         let end = end?;
         let (mut expired, goes_on) = scan.take_expired();
         point.remove(tree, held, &mut expired);
         if !goes_on {
             // A later scan must not skip a damaged block as an empty range.
-            if let (None, Some(deleted)) = (point.snapshot, scan.scan().take_deleted())
+            if let (None, Some(deleted)) = (point.snapshot, scan.scan.take_deleted())
                 && held.holes().is_empty()
             {
                 note_empty_range(tree, deleted, point.sequence);
@@ -442,17 +457,17 @@ fn run_resumable(
 }
 
 /// Runs a scan to its end and fetches what is missing. `make` builds the answer.
-fn run_scan<'a, S: ResumableScan + 'a, T: Send + 'a>(
+fn run_scan<'a, T: Send + 'a>(
     tree: &'a Tree,
     point: ReadPoint<'a>,
-    mut scan: S,
+    mut scan: ResumableScan,
     direction: Direction,
     completion: Completion,
     visit: &'a mut VisitKeyed<'a>,
-    make: impl FnOnce(&S, ScanEnd, CommitTicket) -> T + Send + 'a,
+    make: impl FnOnce(&ResumableScan, ScanEnd, CommitTicket) -> T + Send + 'a,
 ) -> Op<'a, T> {
     let mut held = HeldBlocks::for_scan(direction);
-    let finish = move |tree: &Tree, point: &ReadPoint<'a>, scan: &S, end: ScanEnd| {
+    let finish = move |tree: &Tree, point: &ReadPoint<'a>, scan: &ResumableScan, end: ScanEnd| {
         let mut ticket = CommitTicket::NONE;
         if point.snapshot.is_none() {
             ticket = tree.core.pending().ticket_all().join(point.keyspaces().ticket);
@@ -504,86 +519,30 @@ pub(crate) fn scan<'a>(
     let stored = StoredRange::new(point.keyspaces().physical(keyspace), range);
     let now = point.now(tree);
     let state = Scan::new(stored, direction, point.sequence, now, limits.entries, limits.bytes);
-    let state = point.prepare_scan(tree, state);
-    run_scan(tree, point, state, direction, options.completion, visit, move |scan, end, ticket| {
-        let rest = match (end, &scan.last) {
+    let scan = point.prepare_scan(tree, state);
+    let state = ResumableScan { end: None, behind_end: Vec::new(), last: Vec::new(), scan };
+    run_scan(tree, point, state, direction, options.completion, visit, move |done, end, ticket| {
+        let rest = match (end, &done.scan.last) {
             (ScanEnd::Limit, Some(last)) => {
                 Some(range.after(user_key(last), direction)).filter(|rest| !rest.is_empty())
             }
             _ => None,
         };
-        Scanned { rest, visited: scan.visited, ticket }
+        Scanned { rest, visited: done.scan.visited, ticket }
     })
 }
 
-/// A sweep visits a keyspace in key order. It ends at the key that was the greatest when it began.
-/// Keys added after that were not present during the whole sweep, and could keep it from ending.
-struct Sweep {
-    /// Finds the end of the sweep; `None` once it is known.
-    end: Option<Scan>,
-    /// The expired entries that this scan met.
-    behind_end: Vec<ExpiredVersion>,
-    /// The greatest user key to visit.
-    last: Vec<u8>,
-    scan: Scan,
-}
-
-impl ResumableScan for Sweep {
-    fn run(
-        &mut self,
-        view: &View,
-        held: &HeldBlocks,
-        visit: &mut VisitKeyed<'_>,
-    ) -> Result<ScanEnd, Fault> {
-        if let Some(end) = &mut self.end {
-            end.run(view, held, &mut |_, _| {})?;
-            self.scan.damage.append(&mut end.damage);
-            // Its expired entries are removed, too.
-            self.behind_end = end.take_expired().0;
-            let Some(last) = &end.last else { return Ok(ScanEnd::Exhausted) };
-            self.last = user_key(last).to_vec();
-            self.scan.end_at(last);
-            self.end = None;
-        }
-        self.scan.run(view, held, visit)
+/// Decodes a cursor: the end of the sweep and the last key passed.
+fn parse_cursor(cursor: &SweepCursor, key_bytes_max: usize) -> Result<(Vec<u8>, Vec<u8>)> {
+    let foreign = || Error::invalid("lsm.sweep", "the cursor belongs to another engine");
+    let rest = cursor.as_bytes().strip_prefix(&[SWEEP_CURSOR]).ok_or_else(foreign)?;
+    let mut reader = Reader::new(rest);
+    let last = reader.bytes().map_err(|_| foreign())?;
+    let at = reader.take(reader.remaining()).map_err(|_| foreign())?;
+    if last.len() > key_bytes_max || at.len() > key_bytes_max || at > last {
+        return Err(foreign());
     }
-
-    fn take_expired(&mut self) -> (Vec<ExpiredVersion>, bool) {
-        let (mut expired, goes_on) = self.scan.take_expired();
-        expired.append(&mut self.behind_end);
-        (expired, goes_on)
-    }
-
-    fn scan(&mut self) -> &mut Scan {
-        &mut self.scan
-    }
-}
-
-impl Sweep {
-    fn cursor(&self) -> Option<SweepCursor> {
-        let at = self.scan.last.as_ref()?;
-        let mut bytes = vec![SWEEP_CURSOR];
-        leb128::push_bytes(&mut bytes, &self.last);
-        bytes.extend_from_slice(user_key(at));
-        Some(SweepCursor::from_bytes(&bytes))
-    }
-
-    /// Decodes a cursor: the end of the sweep and the last key passed.
-    fn parse(cursor: &SweepCursor, key_bytes_max: usize) -> Result<(Vec<u8>, Vec<u8>)> {
-        let foreign = || Error::invalid("lsm.sweep", "the cursor belongs to another engine");
-        let mut reader = Reader::new(cursor.as_bytes());
-        let parsed = reader
-            .u8()
-            .ok()
-            .filter(|tag| *tag == SWEEP_CURSOR)
-            .and_then(|_| reader.bytes().ok())
-            .and_then(|last| Some((last, reader.take(reader.remaining()).ok()?)));
-        let (last, at) = parsed.ok_or_else(foreign)?;
-        if last.len() > key_bytes_max || at.len() > key_bytes_max || at > last {
-            return Err(foreign());
-        }
-        Ok((last.to_vec(), at.to_vec()))
-    }
+    Ok((last.to_vec(), at.to_vec()))
 }
 
 pub(crate) fn sweep<'a>(
@@ -601,7 +560,7 @@ pub(crate) fn sweep<'a>(
     let (last, range) = if cursor.is_start() {
         (None, KeyRange::ALL)
     } else {
-        match Sweep::parse(cursor, tree.capabilities.max_key_bytes) {
+        match parse_cursor(cursor, tree.capabilities.max_key_bytes) {
             Ok((last, at)) => {
                 let end = Bound::Included(last.clone());
                 (Some(last), KeyRange { start: Bound::Excluded(at), end })
@@ -616,10 +575,11 @@ pub(crate) fn sweep<'a>(
         let scan = Scan::new(stored.clone(), direction, point.sequence, now, entries, usize::MAX);
         point.prepare_scan(tree, scan)
     };
-    let sweep = Sweep {
+    let to_end = || Box::new(scan(Direction::Backward, 1).with_bounded_work().of_keys());
+    let sweep = ResumableScan {
         // The scan for the end has bounded work. Wherever it stops is a valid end, because no entry
         // exists after that.
-        end: last.is_none().then(|| scan(Direction::Backward, 1).with_bounded_work().of_keys()),
+        end: last.is_none().then(to_end),
         behind_end: Vec::new(),
         last: last.unwrap_or_default(),
         scan: match budget {

@@ -62,7 +62,6 @@ impl Snapshot for LsmSnapshot {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl KvRead for LsmSnapshot {
     fn get_with<'a>(
         &'a self,
@@ -82,10 +81,6 @@ impl KvRead for LsmSnapshot {
         visit: &'a mut (dyn FnMut(usize, Entry<'_>) + Send + 'a),
     ) -> Op<'a, Seen> {
         reads::get_many(&self.tree, self.at(), keyspace, keys, options, visit)
-    }
-
-    fn prefetch(&self, _: KeyspaceId, _: &[&[u8]]) -> bool {
-        false
     }
 
     fn sweep<'a>(

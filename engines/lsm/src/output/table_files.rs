@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
-use ferrokit_storage::atomic_file::join;
-use ferrokit_storage::{File, Fs, OpenMode};
+use ferrokit_storage::atomic_file::{create_anew, join};
+use ferrokit_storage::{File, Fs};
 
 use crate::manifest::{Edit, Manifest};
 use crate::memory::budget::{Charge, Use};
@@ -38,11 +38,7 @@ pub(crate) struct UnfinishedTable {
 impl UnfinishedTable {
     pub(crate) fn new(tree: &Tree, id: u64) -> Result<Self> {
         let path = join(&tree.config.directory, &file_name(id));
-        if tree.host.fs.exists(&path)? {
-            // Left over from a flush whose edit failed.
-            tree.host.fs.remove_file(&path)?;
-        }
-        let file = tree.host.fs.open(&path, OpenMode::CreateNew)?;
+        let file = create_anew(&*tree.host.fs, &path)?;
         let bytes = working_bytes(tree.config.file_bytes.min(tree.config.memory_bytes / 8));
         let charge = tree.budget.charge(Use::Jobs, bytes);
         tree.cache.make_room();

@@ -6,7 +6,7 @@ use ferrokit_engine::Result;
 use ferrokit_primitives::sort;
 
 use super::repair::RepairWork;
-use super::{table_ids, table_reader};
+use super::table_ids;
 use crate::manifest::TableRecord;
 use crate::records::key::split_stored_key;
 use crate::records::partitions::{BINDINGS, Binding, PartitionMap};
@@ -25,7 +25,7 @@ pub(super) fn restore(
             continue;
         }
         let record = TableRecord { level: 0, id, bytes: 0, sequence: None };
-        table_reader::read(work.host, work.directory(), &record, &mut |key, found| {
+        work.read_table(&record, &mut |key, found| {
             let keyspace = split_stored_key(key).map(|(keyspace, _)| keyspace);
             let Some(keyspace) = keyspace.filter(|it| *it >= BINDINGS) else { return Ok(()) };
             last_sequence = last_sequence.max(found.sequence);

@@ -95,10 +95,7 @@ fn table(host: &Host, directory: &str, record: &TableRecord, line: &mut Line<'_>
         };
         line(&format!("{} {} @{} {what}", keyspace.0, key.escape_ascii(), found.sequence))
     })?;
-    match reading.damage.into_iter().next() {
-        None => Ok(()),
-        Some(error) => Err(error),
-    }
+    reading.damage.into_iter().next().map_or(Ok(()), Err)
 }
 
 fn log(host: &Host, directory: &str, line: &mut Line<'_>) -> Result<()> {
@@ -115,10 +112,7 @@ fn log(host: &Host, directory: &str, line: &mut Line<'_>) -> Result<()> {
         }
         Ok(())
     })?;
-    match check.damage.into_iter().next() {
-        None => Ok(()),
-        Some(error) => Err(error),
-    }
+    check.damage.into_iter().next().map_or(Ok(()), Err)
 }
 
 fn change_text(change: Change<'_>) -> String {

@@ -28,7 +28,6 @@ use std::io;
 
 use ferrokit_engine::{Error, Result};
 use ferrokit_primitives::sort;
-use ferrokit_storage::lost::tells_of_damage;
 use ferrokit_storage::{DirLock, Host};
 
 use crate::tables::sst;
@@ -54,16 +53,4 @@ fn lock_to_read(host: &Host, directory: &str) -> Result<Option<Box<dyn DirLock>>
 fn io_kind(error: &Error) -> Option<io::ErrorKind> {
     let source = std::error::Error::source(error)?;
     source.downcast_ref::<io::Error>().map(io::Error::kind)
-}
-
-/// Adds an error to `damage` if it means that data are lost, and returns other errors.
-fn as_damage<T>(result: Result<T>, damage: &mut Vec<Error>) -> Result<Option<T>> {
-    match result {
-        Ok(value) => Ok(Some(value)),
-        Err(error) if tells_of_damage(&error) => {
-            damage.push(error);
-            Ok(None)
-        }
-        Err(error) => Err(error),
-    }
 }

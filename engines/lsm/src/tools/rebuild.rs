@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ferrokit_engine::{Direction, KeyspaceId, Result};
 
 use super::repair::RepairWork;
-use super::{bindings, table_ids, table_reader};
+use super::{bindings, table_ids};
 use crate::config::LEVELS;
 use crate::lookup::merge::MergeIter;
 use crate::manifest::{Salvaged, TableRecord, TreeState};
@@ -113,17 +113,11 @@ fn read_tables(
         }
         let sequence = sequences.get(&id).copied();
         let mut record = TableRecord { level: 0, id, bytes: 0, sequence };
-        let mut least = u64::MAX;
         let mut greatest = 0;
         // A binding shares the sequence of its put, like the versions of an ingest.
         let mut has_bindings = false;
-        let read =
-            |work: &RepairWork<'_>, record: &TableRecord, visit: &mut table_reader::Visit<'_>| {
-                table_reader::read(work.host, work.directory(), record, visit)
-            };
-        let mut reading = read(work, &record, &mut |key, found| {
+        let mut reading = work.read_table(&record, &mut |key, found| {
             has_bindings |= split_stored_key(key).is_some_and(|(it, _)| it == BINDINGS);
-            least = least.min(found.sequence);
             greatest = greatest.max(found.sequence);
             Ok(())
         })?;
@@ -134,7 +128,7 @@ fn read_tables(
         {
             // A table with a larger number was begun later, so it is taken to be newer.
             record.sequence = Some(newest.max(UNKNOWN_SEQUENCE));
-            reading = read(work, &record, &mut |_, _| Ok(()))?;
+            reading = work.read_table(&record, &mut |_, _| Ok(()))?;
             work.repaired.notes.push(format!(
                 "table {id} was ingested at an unknown time; it is taken to be newer than tables with smaller numbers"
             ));
@@ -146,7 +140,7 @@ fn read_tables(
             tables.extend(reading.table);
         } else if let Some(salvaged) = work.salvage(&record, reading)? {
             work.obsolete.push(sst::file_name(salvaged.id));
-            tables.extend(read(work, &salvaged, &mut |_, _| Ok(()))?.table);
+            tables.extend(work.read_table(&salvaged, &mut |_, _| Ok(()))?.table);
         }
     }
     Ok(tables)

@@ -8,13 +8,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use ferrokit_engine::{Direction, Error, ErrorKind, Result};
-use ferrokit_storage::atomic_file::{join, remove_temporaries_of};
-use ferrokit_storage::lost::LOST_DIRECTORY;
+use ferrokit_storage::atomic_file::{join, remove_if_present, remove_temporaries_of};
+use ferrokit_storage::lost::{LOST_DIRECTORY, as_damage};
 use ferrokit_storage::{Host, Log, LogPosition, OpenMode};
 
-use super::table_reader::{self, Reading};
+use super::table_reader::{self, Reading, Visit};
 use super::verify::Verified;
-use super::{as_damage, rebuild, table_ids};
+use super::{rebuild, table_ids};
 use crate::config::LsmConfig;
 use crate::engine::recovery::{Replay, Replayed};
 use crate::lookup::SealedMemtable;
@@ -160,6 +160,14 @@ impl<'a> RepairWork<'a> {
         &self.config.directory
     }
 
+    pub(super) fn read_table(
+        &self,
+        record: &TableRecord,
+        visit: &mut Visit<'_>,
+    ) -> Result<Reading> {
+        table_reader::read(self.host, self.directory(), record, visit)
+    }
+
     fn manifest_files(&self) -> Result<Vec<String>> {
         let entries = self.host.fs.list(self.directory())?.into_iter();
         let names = entries.map(|entry| entry.name);
@@ -216,8 +224,7 @@ impl<'a> RepairWork<'a> {
     fn repair_parts(&mut self, mut state: TreeState) -> Result<TreeState> {
         self.next_table_id = self.next_table_id.max(state.progress.next_table_id);
         for record in state.tables.clone().into_values() {
-            let reading =
-                table_reader::read(self.host, self.directory(), &record, &mut |_, _| Ok(()))?;
+            let reading = self.read_table(&record, &mut |_, _| Ok(()))?;
             if !reading.damage.is_empty() {
                 state.tables.remove(&record.id);
                 let salvaged = self.salvage(&record, reading)?;
@@ -328,8 +335,7 @@ impl<'a> RepairWork<'a> {
                 state.tables.insert(record.id, record);
             }
             for record in &sealed.ingested {
-                let reading =
-                    table_reader::read(self.host, self.directory(), record, &mut |_, _| Ok(()))?;
+                let reading = self.read_table(record, &mut |_, _| Ok(()))?;
                 let record = match reading.damage.is_empty() {
                     true => Some(*record),
                     false => self.salvage(record, reading)?,
@@ -370,9 +376,7 @@ impl<'a> RepairWork<'a> {
             if is_copied {
                 fs.remove_file(&path)?;
             } else {
-                if fs.exists(&to)? {
-                    fs.remove_file(&to)?;
-                }
+                remove_if_present(&**fs, &to)?;
                 fs.rename(&path, &to)?;
             }
         }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use ferrokit_engine::{Error, Result};
 use ferrokit_primitives::sort;
 use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::lost::as_damage;
 use ferrokit_storage::{File, Host, OpenMode};
 
-use super::{as_damage, find_blocks};
+use super::find_blocks;
 use crate::manifest::TableRecord;
 use crate::records::Kind;
 use crate::records::encoding::Malformed;

@@ -10,6 +10,7 @@ use ferrokit_engine::{
     Bulk, Direction, Durability, ErrorKind, KeyRange, KeyspaceId, KvEngine, KvEngineExt,
     WriteOptions,
 };
+use ferrokit_storage::lost::as_damage;
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 use ferrokit_storage::{Host, OpenMode};
 use rustix::io::Errno;

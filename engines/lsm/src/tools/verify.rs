@@ -5,9 +5,10 @@ use std::fmt;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
 use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::lost::as_damage;
 use ferrokit_storage::{Host, Log, LogPosition};
 
-use super::{as_damage, lock_to_read, table_ids, table_reader};
+use super::{lock_to_read, table_ids, table_reader};
 use crate::config::LEVELS;
 use crate::manifest::{TableRecord, TreeState, read_current};
 use crate::records::key::StoredKey;

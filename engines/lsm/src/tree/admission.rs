@@ -43,7 +43,7 @@ fn admission(tree: &Tree, effect: SpaceEffect) -> Admission {
         let Some(error) = failure else { return Admission::WhenRelieved };
         // The job that would make room has failed: return its error instead of waiting, and let it
         // try again.
-        tree.jobs.wake_flush();
+        tree.jobs.flush.wake();
         tree.retry_compactions();
         // Tombstones take little memory, and may be the only way to make room.
         let is_possible = frees && error.kind() == ErrorKind::OutOfSpace;
@@ -136,7 +136,7 @@ pub(crate) async fn room(tree: &Tree, effect: SpaceEffect) -> Result<()> {
             Admission::WhenLogged => tree.core.room(effect).await?,
             Admission::WhenRelieved => {
                 count(&tree.counters.stopped_writes);
-                tree.jobs.wake_flush();
+                tree.jobs.flush.wake();
                 tree.retry_compactions();
                 tree.core.progress().changed(ticket).await;
             }

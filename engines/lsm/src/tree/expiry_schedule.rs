@@ -100,7 +100,7 @@ impl ExpirySchedule {
         drop(state);
         if is_next {
             // The job may be sleeping for longer than that.
-            tree.jobs.wake_expire();
+            tree.jobs.expire.wake();
         }
     }
 

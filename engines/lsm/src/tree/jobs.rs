@@ -6,7 +6,16 @@ use std::sync::{OnceLock, Weak};
 use ferrokit_storage::JobHandle;
 
 /// The jobs of one kind.
-pub(crate) type JobSlot = OnceLock<Vec<Weak<JobHandle>>>;
+#[derive(Default)]
+pub(crate) struct JobSlot(pub(crate) OnceLock<Vec<Weak<JobHandle>>>);
+
+impl JobSlot {
+    pub(crate) fn wake(&self) {
+        for job in self.0.get().into_iter().flatten().filter_map(Weak::upgrade) {
+            job.wake();
+        }
+    }
+}
 
 #[derive(Default)]
 pub(crate) struct Jobs {
@@ -19,32 +28,14 @@ pub(crate) struct Jobs {
 }
 
 impl Jobs {
-    pub(crate) fn wake_flush(&self) {
-        wake(&self.flush);
-    }
-    pub(crate) fn wake_compact(&self) {
-        wake(&self.compact);
-    }
-    pub(crate) fn wake_expire(&self) {
-        wake(&self.expire);
-    }
-    pub(crate) fn wake_checkpoint(&self) {
-        wake(&self.checkpoint);
-    }
     pub(crate) fn wake_all(&self) {
         for jobs in [&self.flush, &self.compact, &self.expire, &self.checkpoint] {
-            wake(jobs);
+            jobs.wake();
         }
     }
 
     /// The number of compactions, or parts of one, that may run in parallel.
     pub(crate) fn compacting(&self) -> usize {
-        self.compact.get().map_or(1, Vec::len)
-    }
-}
-
-fn wake(jobs: &JobSlot) {
-    for job in jobs.get().into_iter().flatten().filter_map(Weak::upgrade) {
-        job.wake();
+        self.compact.0.get().map_or(1, Vec::len)
     }
 }

@@ -71,7 +71,7 @@ const RESERVED_SEGMENT_SHARE: u64 = 8;
 const RESERVED_STEP_MIN: usize = 128 << 10;
 
 /// What the write lock guards.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct WriterState {
     pub(crate) last_sequence: u64,
     /// The number of writes that got their sequences.
@@ -89,15 +89,7 @@ pub(crate) struct WriterState {
 
 impl WriterState {
     pub(crate) fn new(last_sequence: u64) -> Self {
-        Self {
-            last_sequence,
-            writes: 0,
-            record: Vec::new(),
-            counts: None,
-            last_unlogged: last_sequence,
-            last_volatile: 0,
-            tally: Tally::default(),
-        }
+        Self { last_sequence, last_unlogged: last_sequence, ..Self::default() }
     }
 
     /// The sequence after which the current [run](crate::records::wal::Run) of log records begins.
@@ -228,7 +220,7 @@ impl Tree {
             expiry: ExpiryQueue::default(),
             expiry_schedule: ExpirySchedule::default(),
             empty_ranges: EmptyRanges::new(parts.config.memtable_bytes),
-            expiry_alarm: Alarm::new(|tree| tree.jobs.wake_expire()),
+            expiry_alarm: Alarm::new(|tree| tree.jobs.expire.wake()),
             recounts: RecountQueue::default(),
             writer_holds: AtomicUsize::new(0),
             has_new_writes: AtomicBool::new(false),
@@ -287,13 +279,13 @@ impl Tree {
     /// Wakes the compaction jobs, and lets them repeat a compaction that has failed.
     pub(crate) fn retry_compactions(&self) {
         self.lock_restriction().lift();
-        self.jobs.wake_compact();
+        self.jobs.compact.wake();
     }
 
     /// Hands a version to the expiry job.
     pub(crate) fn queue_expired(&self, expired: ExpiredVersion) {
         self.expiry.note(expired);
-        self.jobs.wake_expire();
+        self.jobs.expire.wake();
     }
 
     /// Waits until `look` returns a result. Fails if the engine is closed or poisoned.
@@ -308,9 +300,7 @@ impl Tree {
                 return Ok(found);
             }
             self.core.check_open(operation)?;
-            if let Some(poison) = self.core.poison() {
-                return Err(poison);
-            }
+            self.core.check_healthy()?;
             self.core.progress().changed(ticket).await;
         }
     }
@@ -341,7 +331,7 @@ impl Tree {
             view.active = self.take_memtable();
             view.sealed.insert(0, Arc::new(sealed));
         });
-        self.jobs.wake_flush();
+        self.jobs.flush.wake();
     }
 
     /// Whether the active memtable is due for a flush. On a full device it is due earlier, because
@@ -389,7 +379,7 @@ impl Tree {
     pub(crate) fn note_write(&self, view: &View) {
         if view.active.bytes() >= self.reserve_at.load(Ordering::Relaxed) {
             self.reserve_at.store(usize::MAX, Ordering::Relaxed);
-            self.jobs.wake_flush();
+            self.jobs.flush.wake();
         }
         // The first memtable needs its early flush too, or its log could fill a small device.
         if !self.has_new_writes.load(Ordering::Relaxed)
@@ -406,7 +396,7 @@ impl Tree {
     fn note_refusal(&self, error: &Error) {
         if error.kind() == ErrorKind::OutOfSpace {
             self.has_refused_write.store(true, Ordering::Relaxed);
-            self.jobs.wake_compact();
+            self.jobs.compact.wake();
         }
     }
 

@@ -102,7 +102,7 @@ impl PendingRecount {
     pub(crate) fn end(self, tree: &Tree) {
         if let Some(recount) = self.0 {
             tree.recounts.lock().0.push_back(Arc::new(recount));
-            tree.jobs.wake_expire();
+            tree.jobs.expire.wake();
         }
     }
 

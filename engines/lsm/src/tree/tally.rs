@@ -185,7 +185,7 @@ impl Tally {
                 tree.expiry_schedule.restart();
             }
             tally.published.is_wanted.store(true, Ordering::Release);
-            tree.jobs.wake_expire();
+            tree.jobs.expire.wake();
         }
         Ok(tally.next_step.clone())
     }

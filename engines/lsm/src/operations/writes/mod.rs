@@ -18,8 +18,8 @@ use std::cell::Cell;
 use std::ops::Bound;
 
 use ferrokit_engine::{
-    BatchOp, Durability, Entry, Error, ErrorKind, KeyRange, KeyspaceId, Op, Result, UnixMillis,
-    Update, WriteBatch, WriteOptions, Written,
+    BatchOp, CommitTicket, Durability, Entry, Error, ErrorKind, KeyRange, KeyspaceId, Op, Result,
+    Sequence, UnixMillis, Update, WriteBatch, WriteOptions, Written,
 };
 use ferrokit_storage::SpaceEffect;
 
@@ -59,6 +59,10 @@ impl<'a> KeyChange<'a> {
             change => Self { change, len: None },
         }
     }
+}
+
+fn blind_result((sequence, ticket): (Sequence, CommitTicket)) -> Written {
+    Written { existed: None, sequence: Some(sequence), ticket }
 }
 
 /// Completes a write that has taken effect.
@@ -128,12 +132,7 @@ fn apply_blind<'a, 'c>(
     options: &WriteOptions,
 ) -> Option<Op<'a, Written>> {
     let applied = tree.apply_blind(key, changes, options.durability).transpose()?;
-    let result = applied.map(|(sequence, ticket)| Written {
-        existed: None,
-        sequence: Some(sequence),
-        ticket,
-    });
-    Some(written(tree, options, result))
+    Some(written(tree, options, applied.map(blind_result)))
 }
 
 /// A put or a delete.
@@ -284,7 +283,7 @@ pub(crate) fn delete_range<'a>(
         let change = LogChange::DeleteRange { keyspace, from: &from, to: to.as_deref() };
         loop {
             let ticket = tree.core.progress().ticket();
-            match try_delete_range(tree, change, options.durability) {
+            match try_delete_range(tree, change, options.durability).transpose() {
                 Some(result) => return written(tree, &options, result).await,
                 // Flushes merge range deletes, so that there may be fewer.
                 None => tree.core.progress().changed(ticket).await,
@@ -299,8 +298,8 @@ fn try_delete_range(
     tree: &Tree,
     change: LogChange<'_>,
     durability: Durability,
-) -> Option<Result<Written>> {
-    let LogChange::DeleteRange { keyspace, from, to } = change else { return None };
+) -> Result<Option<Written>> {
+    let LogChange::DeleteRange { keyspace, from, to } = change else { return Ok(None) };
     let mut writer = tree.lock_writer();
     let view = tree.view.load_full();
     let count: usize = view.range_deletes().iter().map(|deletes| deletes.len()).sum();
@@ -309,32 +308,25 @@ fn try_delete_range(
             && tree.flush_failure.get().is_none()
             && tree.core.poison().is_none()
         {
-            return None;
+            return Ok(None);
         }
         tree.retry_compactions();
-        return Some(Err(Error::new(
+        return Err(Error::new(
             ErrorKind::Busy,
             "lsm.delete_range",
             format!("{count} range deletes have not been applied to the tables yet"),
-        )));
+        ));
     }
     let (start, end) = stored_bounds(view.keyspaces.physical(keyspace), from, to);
     let range = StoredRange { start: Bound::Included(start), end: Bound::Excluded(end) };
-    let recount = match Recount::begin_removal(tree, &writer, &view, vec![range]) {
-        Ok(recount) => recount,
-        Err(error) => return Some(Err(error)),
-    };
+    let recount = Recount::begin_removal(tree, &writer, &view, vec![range])?;
     let applied = tree.apply(&mut writer, std::iter::once(change), durability);
     if applied.is_ok() {
         recount.end(tree)
     } else {
         recount.give_up(tree)
     }
-    Some(applied.map(|(sequence, ticket)| Written {
-        existed: None,
-        sequence: Some(sequence),
-        ticket,
-    }))
+    applied.map(blind_result).map(Some)
 }
 
 pub(crate) fn clear_keyspace<'a>(
@@ -358,13 +350,13 @@ pub(crate) fn clear_keyspace<'a>(
             ));
         }
         let change = LogChange::Clear { keyspace, fresh: PhysicalKeyspace(next) };
-        let (sequence, ticket) = tree.apply(&mut writer, std::iter::once(change), durability)?;
+        let applied = tree.apply(&mut writer, std::iter::once(change), durability)?;
         drop(writer);
         if !is_unused {
             // Whole tables may be garbage now.
             tree.retry_compactions();
         }
-        Ok(Written { existed: None, sequence: Some(sequence), ticket })
+        Ok(blind_result(applied))
     })
 }
 
@@ -382,8 +374,7 @@ pub(crate) fn swap_keyspaces<'a>(
     let durability = options.durability;
     change_keyspaces(tree, options, move |tree| {
         let swap = std::iter::once(LogChange::Swap { a, b });
-        let (sequence, ticket) = tree.apply(&mut tree.lock_writer(), swap, durability)?;
-        Ok(Written { existed: None, sequence: Some(sequence), ticket })
+        tree.apply(&mut tree.lock_writer(), swap, durability).map(blind_result)
     })
 }
 

@@ -77,7 +77,7 @@ struct Pending {
 }
 
 /// Collects sorted records into a block.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct BlockBuilder {
     is_data: bool,
     records: Vec<Pending>,
@@ -104,15 +104,7 @@ impl BlockBuilder {
     }
 
     fn new(is_data: bool) -> Self {
-        Self {
-            is_data,
-            records: Vec::new(),
-            fingerprints: Vec::new(),
-            bytes: Vec::new(),
-            overhead_bytes: 0,
-            prefix_len: 0,
-            last_key_at: 0,
-        }
+        Self { is_data, ..Self::default() }
     }
 
     /// Adds a record. It must sort after the previous one.

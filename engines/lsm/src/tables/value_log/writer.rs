@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use ferrokit_engine::Result;
-use ferrokit_storage::atomic_file::join;
-use ferrokit_storage::{BlockCodec, Compression, File, Fs, OpenMode};
+use ferrokit_storage::atomic_file::{create_anew, join};
+use ferrokit_storage::{BlockCodec, Compression, File, Fs};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::footer::{Footer, VERSION};
@@ -67,13 +67,7 @@ impl ValueWriter {
     pub(crate) fn put(&mut self, value: &[u8]) -> Result<ValuePointer> {
         let file = match &self.file {
             Some(file) => file,
-            None => {
-                if self.fs.exists(&self.path)? {
-                    // Left over from a table that was never installed.
-                    self.fs.remove_file(&self.path)?;
-                }
-                self.file.insert(self.fs.open(&self.path, OpenMode::CreateNew)?)
-            }
+            None => self.file.insert(create_anew(&*self.fs, &self.path)?),
         };
         let block =
             write_block(&self.codec, self.id, file, self.written, &mut self.pending, value)?;
