@@ -9,9 +9,10 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
+use ferrokit_engine::deltas::{decode_batch, encode_batch};
 use ferrokit_engine::{
-    Change, ChangeBatch, ChangeFeed, ChangePosition, Delta, DeltaBatch, DeltaFeed, Edit, Error,
-    ErrorKind, KeyEdit, KeyspaceId, Op, Result, Sequence, UnixMillis,
+    Change, ChangeBatch, ChangeFeed, ChangePosition, Delta, DeltaBatch, DeltaFeed, Error,
+    ErrorKind, Op, Result, Sequence,
 };
 
 use crate::state::LockedState;
@@ -19,67 +20,11 @@ use crate::state::LockedState;
 /// Bytes counted for a change beyond its key and value.
 const CHANGE_OVERHEAD_BYTES: usize = 64;
 
-/// A change that owns its bytes; [`Delta`] says what each means.
-#[derive(Debug)]
-enum OwnedChange {
-    Put { keyspace: KeyspaceId, key: Box<[u8]>, value: Box<[u8]>, expire_at: Option<UnixMillis> },
-    Delete { keyspace: KeyspaceId, key: Box<[u8]> },
-    DeleteRange { keyspace: KeyspaceId, from: Box<[u8]>, to: Option<Box<[u8]>> },
-    Expired { keyspace: KeyspaceId, key: Box<[u8]> },
-    Clear { keyspace: KeyspaceId },
-    Swap { a: KeyspaceId, b: KeyspaceId },
-    Edit { keyspace: KeyspaceId, key: Box<[u8]>, edit: Edit, expire_at: Option<UnixMillis> },
-}
-
-impl OwnedChange {
-    fn new(delta: &Delta<'_>) -> Self {
-        let change = match *delta {
-            Delta::Change(change) => change,
-            Delta::Edit(KeyEdit { keyspace, key, splices, expire_at }) => {
-                return Self::Edit { keyspace, key: key.into(), edit: splices.into(), expire_at };
-            }
-        };
-        match change {
-            Change::Put { keyspace, key, value, expire_at } => {
-                Self::Put { keyspace, key: key.into(), value: value.into(), expire_at }
-            }
-            Change::Delete { keyspace, key } => Self::Delete { keyspace, key: key.into() },
-            Change::DeleteRange { keyspace, from, to } => {
-                Self::DeleteRange { keyspace, from: from.into(), to: to.map(Into::into) }
-            }
-            Change::Expired { keyspace, key } => Self::Expired { keyspace, key: key.into() },
-            Change::Clear { keyspace } => Self::Clear { keyspace },
-            Change::Swap { a, b } => Self::Swap { a, b },
-        }
-    }
-
-    fn lend(&self) -> Delta<'_> {
-        Delta::Change(match self {
-            Self::Put { keyspace, key, value, expire_at } => {
-                Change::Put { keyspace: *keyspace, key, value, expire_at: *expire_at }
-            }
-            Self::Delete { keyspace, key } => Change::Delete { keyspace: *keyspace, key },
-            Self::DeleteRange { keyspace, from, to } => {
-                Change::DeleteRange { keyspace: *keyspace, from, to: to.as_deref() }
-            }
-            Self::Expired { keyspace, key } => Change::Expired { keyspace: *keyspace, key },
-            Self::Clear { keyspace } => Change::Clear { keyspace: *keyspace },
-            Self::Swap { a, b } => Change::Swap { a: *a, b: *b },
-            Self::Edit { keyspace, key, edit, expire_at } => {
-                let keyspace = *keyspace;
-                let splices = edit.splices();
-                let expire_at = *expire_at;
-                return Delta::Edit(KeyEdit { keyspace, key, splices, expire_at });
-            }
-        })
-    }
-}
-
 /// Changes that have taken effect together.
 #[derive(Debug)]
 struct OwnedBatch {
     sequence: Sequence,
-    changes: Vec<OwnedChange>,
+    encoded: Vec<u8>,
     bytes: usize,
 }
 
@@ -98,7 +43,7 @@ struct FeedSlot {
 }
 
 /// The log of changes, whose size is limited.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ChangeLog {
     /// The position of the first stored batch.
     first: u64,
@@ -111,14 +56,7 @@ pub(crate) struct ChangeLog {
 
 impl ChangeLog {
     pub(crate) fn new(max_bytes: usize) -> Self {
-        Self {
-            first: 0,
-            batches: VecDeque::new(),
-            bytes: 0,
-            max_bytes,
-            feeds: BTreeMap::new(),
-            next_feed: 0,
-        }
+        Self { max_bytes, ..Self::default() }
     }
 
     /// The position after the last change.
@@ -160,8 +98,10 @@ impl ChangeLog {
             return Vec::new();
         }
         let bytes = batch_bytes(changes);
-        let changes = changes.iter().map(OwnedChange::new).collect();
-        self.batches.push_back(Arc::new(OwnedBatch { sequence, changes, bytes }));
+        let mut encoded = Vec::with_capacity(bytes);
+        let next = ChangePosition(self.end() + 1);
+        encode_batch(&mut encoded, &DeltaBatch { next, sequence: None, deltas: changes });
+        self.batches.push_back(Arc::new(OwnedBatch { sequence, encoded, bytes }));
         self.bytes += bytes;
         self.take_wakers()
     }
@@ -285,8 +225,8 @@ impl MemoryFeed {
             batches
         };
         let visited = batches.iter().try_for_each(|batch| {
-            let deltas: Vec<_> = batch.changes.iter().map(OwnedChange::lend).collect();
-            let next = ChangePosition(self.position + 1);
+            let mut deltas = Vec::new();
+            let next = decode_batch(&mut &batch.encoded[..], &mut deltas)?;
             visit(&DeltaBatch { next, sequence: Some(batch.sequence), deltas: &deltas })?;
             self.position = next.0;
             Ok(())
@@ -305,10 +245,8 @@ impl MemoryFeed {
             return Op::Ready(result);
         }
         Op::pending(poll_fn(move |cx| {
-            match self.try_next(budget_bytes, &mut visit, Some(cx.waker())) {
-                Some(result) => Poll::Ready(result),
-                None => Poll::Pending,
-            }
+            let result = self.try_next(budget_bytes, &mut visit, Some(cx.waker()));
+            result.map_or(Poll::Pending, Poll::Ready)
         }))
     }
 }

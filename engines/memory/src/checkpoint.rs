@@ -4,12 +4,11 @@
 //! directory.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Poll, Waker};
+use std::sync::Arc;
 
-use ferrokit_engine::{CheckpointInfo, Error, KeyspaceId, Result, Sequence};
+use ferrokit_engine::{CheckpointInfo, Error, KeyspaceId, Result};
+use ferrokit_storage::completion::{Completer, completion};
 use ferrokit_storage::{File, Fs, Host, Job, OpenMode, Progress};
 
 use crate::format::{
@@ -18,13 +17,6 @@ use crate::format::{
 use crate::state::View;
 use crate::table::{Key, Records};
 
-/// The result of the job, and the waker of the task that waits for it.
-#[derive(Default)]
-struct Outcome {
-    result: Option<Result<CheckpointInfo>>,
-    waker: Option<Waker>,
-}
-
 /// Starts a checkpoint. If the future is dropped, the job stops after its current step, and the
 /// checkpoint stays unfinished.
 pub(crate) fn start(
@@ -32,43 +24,31 @@ pub(crate) fn start(
     view: View,
     directory: &str,
 ) -> Result<impl Future<Output = Result<CheckpointInfo>> + Send + use<>> {
-    let outcome = Arc::new(Mutex::new(Outcome::default()));
+    let (completer, outcome) = completion();
     let job = CheckpointJob {
         fs: Arc::clone(&host.fs),
         directory: directory.to_owned(),
-        sequence: view.sequence,
         header: Header { sequence: view.sequence, clock: view.opened_at },
         keyspaces: view.keyspaces.into_iter().collect(),
         output: None,
-        outcome: Arc::clone(&outcome),
+        completer: Some(completer),
     };
     let handle = host.background.register("memory-checkpoint", Box::new(job))?;
     handle.wake();
     Ok(async move {
         let _running = handle;
-        poll_fn(move |cx| {
-            let mut outcome = outcome.lock().unwrap_or_else(PoisonError::into_inner);
-            match outcome.result.take() {
-                Some(result) => Poll::Ready(result),
-                None => {
-                    outcome.waker = Some(cx.waker().clone());
-                    Poll::Pending
-                }
-            }
-        })
-        .await
+        outcome.await
     })
 }
 
 struct CheckpointJob {
     fs: Arc<dyn Fs>,
     directory: String,
-    sequence: Sequence,
     header: Header,
     /// The records that are not written yet.
     keyspaces: VecDeque<(KeyspaceId, Arc<Records>)>,
     output: Option<Output>,
-    outcome: Arc<Mutex<Outcome>>,
+    completer: Option<Completer<CheckpointInfo>>,
 }
 
 /// The file being written.
@@ -160,24 +140,16 @@ impl CheckpointJob {
         self.fs.rename(&self.path(UNFINISHED_NAME), &self.path(FILE_NAME))?;
         self.fs.sync_dir(&self.directory)?;
         let bytes = output.offset;
-        Ok(CheckpointInfo { sequence: Some(self.sequence), bytes, written_bytes: bytes, files: 1 })
+        let sequence = Some(self.header.sequence);
+        Ok(CheckpointInfo { sequence, bytes, written_bytes: bytes, files: 1 })
     }
 }
 
 impl Job for CheckpointJob {
     fn run(&mut self) -> Progress {
-        let result = match self.step() {
-            Ok(None) => return Progress::More,
-            Ok(Some(info)) => Ok(info),
-            Err(error) => Err(error),
-        };
-        let waker = {
-            let mut outcome = self.outcome.lock().unwrap_or_else(PoisonError::into_inner);
-            outcome.result = Some(result);
-            outcome.waker.take()
-        };
-        if let Some(waker) = waker {
-            waker.wake();
+        let Some(result) = self.step().transpose() else { return Progress::More };
+        if let Some(completer) = self.completer.take() {
+            completer.complete(result);
         }
         Progress::Finished
     }

@@ -13,7 +13,7 @@ use crate::table::Key;
 /// Optimistic Methods for Concurrency Control", 1981).
 ///
 /// Expiry does not count as a write, because a transaction evaluates it at its own opening time.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Conflicts {
     /// The sequence numbers at which open transactions began, with the number of transactions.
     open: BTreeMap<Sequence, usize>,
@@ -27,14 +27,7 @@ pub(crate) struct Conflicts {
 
 impl Conflicts {
     pub(crate) fn new(max_tracked: usize) -> Self {
-        Self {
-            open: BTreeMap::new(),
-            keys: BTreeMap::new(),
-            keyspaces: BTreeMap::new(),
-            tracked: 0,
-            max_tracked,
-            floor: Sequence(0),
-        }
+        Self { max_tracked, ..Self::default() }
     }
 
     pub(crate) fn begin(&mut self, at: Sequence) {

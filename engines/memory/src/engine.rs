@@ -46,34 +46,19 @@ impl MemoryEngine {
         self.shared.clock.now()
     }
 
-    /// Applies `changes` atomically, and reports the result of the first.
+    /// Applies a change that reads nothing.
     fn commit(
         &self,
         operation: &'static str,
         options: &WriteOptions,
-        changes: &[Delta<'_>],
-        existed_key: Option<(KeyspaceId, &[u8])>,
+        change: Change<'_>,
     ) -> Result<Written> {
-        CAPABILITIES.check_durability(operation, options.durability)?;
-        let mut state = self.shared.open_state(operation)?;
-        let now = self.now();
-        let existed = existed_key
-            .filter(|_| options.report_existed)
-            .map(|(keyspace, key)| state.entry(keyspace, key, now).is_some());
-        let committed = state.commit(operation, changes, now)?;
-        drop(state);
-        wake(committed.wakers);
-        Ok(Written { existed, sequence: committed.sequence, ticket: CommitTicket::NONE })
-    }
-
-    fn read_one(
-        &self,
-        keyspace: KeyspaceId,
-        key: &[u8],
-        visit: &mut (dyn FnMut(Entry<'_>) + Send + '_),
-    ) -> Result<Seen> {
-        let mut visit_many = |_: usize, entry: Entry<'_>| visit(entry);
-        self.read_many("get", keyspace, &[key], &mut visit_many)
+        let delta = Delta::Change(change);
+        let reported = delta.key().filter(|_| options.report_existed);
+        self.modify(operation, options, [], |state, now| {
+            let existed = reported.map(|(keyspace, key)| state.entry(keyspace, key, now).is_some());
+            Ok((existed, state.commit(operation, &[delta], now)?))
+        })
     }
 
     fn read_many(
@@ -126,30 +111,6 @@ impl MemoryEngine {
         Ok(swept)
     }
 
-    fn update_one(
-        &self,
-        keyspace: KeyspaceId,
-        key: &[u8],
-        options: &WriteOptions,
-        change: &mut (dyn FnMut(Option<Entry<'_>>, &mut Vec<u8>) -> Update + Send + '_),
-    ) -> Result<Written> {
-        LIMITS.check_key("update", keyspace, key)?;
-        self.modify("update", options, [(keyspace, key)], |state, now| {
-            let current = state.entry(keyspace, key, now);
-            let existed = Some(current.is_some());
-            let mut value = Vec::new();
-            let change = match change(current, &mut value) {
-                Update::Keep => None,
-                Update::Delete => Some(Change::Delete { keyspace, key }),
-                Update::Put { expire_at } => {
-                    CAPABILITIES.check_value("update", key, &value)?;
-                    Some(Change::Put { keyspace, key, value: &value, expire_at })
-                }
-            };
-            Ok((existed, state.commit("update", change.map(Delta::Change).as_slice(), now)?))
-        })
-    }
-
     /// Runs a write that reads `keys`, after those that have expired were removed.
     fn modify<'k>(
         &self,
@@ -187,7 +148,6 @@ impl MemoryEngine {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl KvRead for MemoryEngine {
     fn get_with<'a>(
         &'a self,
@@ -196,7 +156,7 @@ impl KvRead for MemoryEngine {
         _options: &ReadOptions,
         visit: &'a mut (dyn FnMut(Entry<'_>) + Send + 'a),
     ) -> Op<'a, Seen> {
-        self.read_one(keyspace, key, visit).into()
+        self.read_many("get", keyspace, &[key], &mut |_, entry| visit(entry)).into()
     }
 
     fn get_many_with<'a>(
@@ -207,10 +167,6 @@ impl KvRead for MemoryEngine {
         visit: &'a mut (dyn FnMut(usize, Entry<'_>) + Send + 'a),
     ) -> Op<'a, Seen> {
         self.read_many("get_many", keyspace, keys, visit).into()
-    }
-
-    fn prefetch(&self, _: KeyspaceId, _: &[&[u8]]) -> bool {
-        false
     }
 
     fn sweep<'a>(
@@ -229,7 +185,6 @@ impl KvRead for MemoryEngine {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl KvEngine for MemoryEngine {
     fn get_parts_with<'a>(
         &'a self,
@@ -239,18 +194,8 @@ impl KvEngine for MemoryEngine {
         _options: &ReadOptions,
         visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
     ) -> Op<'a, Seen> {
-        self.read_one(keyspace, key, &mut |entry| visit(Parts::of(entry, spans))).into()
-    }
-
-    fn sweep_keys<'a>(
-        &'a self,
-        keyspace: KeyspaceId,
-        cursor: &'a SweepCursor,
-        budget: usize,
-        options: &ReadOptions,
-        visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
-    ) -> Op<'a, Swept> {
-        self.sweep(keyspace, cursor, budget, options, visit)
+        let mut visit = |_, entry: Entry<'_>| visit(Parts::of(entry, spans));
+        self.read_many("get", keyspace, &[key], &mut visit).into()
     }
 
     fn put<'a>(
@@ -261,13 +206,11 @@ impl KvEngine for MemoryEngine {
         expire_at: Option<UnixMillis>,
         options: &WriteOptions,
     ) -> Op<'a, Written> {
+        let change = Change::Put { keyspace, key, value, expire_at };
         LIMITS
             .check_key("put", keyspace, key)
             .and_then(|()| CAPABILITIES.check_value("put", key, value))
-            .and_then(|()| {
-                let change = Change::Put { keyspace, key, value, expire_at };
-                self.commit("put", options, &[Delta::Change(change)], Some((keyspace, key)))
-            })
+            .and_then(|()| self.commit("put", options, change))
             .into()
     }
 
@@ -277,13 +220,8 @@ impl KvEngine for MemoryEngine {
         key: &'a [u8],
         options: &WriteOptions,
     ) -> Op<'a, Written> {
-        LIMITS
-            .check_key("delete", keyspace, key)
-            .and_then(|()| {
-                let change = Change::Delete { keyspace, key };
-                self.commit("delete", options, &[Delta::Change(change)], Some((keyspace, key)))
-            })
-            .into()
+        let commit = |()| self.commit("delete", options, Change::Delete { keyspace, key });
+        LIMITS.check_key("delete", keyspace, key).and_then(commit).into()
     }
 
     fn update<'a>(
@@ -293,7 +231,22 @@ impl KvEngine for MemoryEngine {
         options: &WriteOptions,
         change: &'a mut (dyn FnMut(Option<Entry<'_>>, &mut Vec<u8>) -> Update + Send + 'a),
     ) -> Op<'a, Written> {
-        self.update_one(keyspace, key, options, change).into()
+        let update = |state: &mut State, now| {
+            let current = state.entry(keyspace, key, now);
+            let existed = Some(current.is_some());
+            let mut value = Vec::new();
+            let change = match change(current, &mut value) {
+                Update::Keep => None,
+                Update::Delete => Some(Change::Delete { keyspace, key }),
+                Update::Put { expire_at } => {
+                    CAPABILITIES.check_value("update", key, &value)?;
+                    Some(Change::Put { keyspace, key, value: &value, expire_at })
+                }
+            };
+            Ok((existed, state.commit("update", change.map(Delta::Change).as_slice(), now)?))
+        };
+        let checked = LIMITS.check_key("update", keyspace, key);
+        checked.and_then(|()| self.modify("update", options, [(keyspace, key)], update)).into()
     }
 
     fn edit<'a>(
@@ -316,7 +269,9 @@ impl KvEngine for MemoryEngine {
             .check_batch("write", batch)
             .and_then(|()| {
                 let changes: Vec<_> = batch.iter().map(delta_of).collect();
-                self.commit("write", options, &changes, None)
+                let write =
+                    |state: &mut State, now| Ok((None, state.commit("write", &changes, now)?));
+                self.modify("write", options, [], write)
             })
             .into()
     }
@@ -333,17 +288,8 @@ impl KvEngine for MemoryEngine {
     }
 
     fn clear_keyspace(&self, keyspace: KeyspaceId, options: &WriteOptions) -> Op<'_, Written> {
-        LIMITS
-            .check_key("clear_keyspace", keyspace, &[])
-            .and_then(|()| {
-                self.commit(
-                    "clear_keyspace",
-                    options,
-                    &[Delta::Change(Change::Clear { keyspace })],
-                    None,
-                )
-            })
-            .into()
+        let commit = |()| self.commit("clear_keyspace", options, Change::Clear { keyspace });
+        LIMITS.check_key("clear_keyspace", keyspace, &[]).and_then(commit).into()
     }
 
     fn swap_keyspaces(
@@ -352,17 +298,8 @@ impl KvEngine for MemoryEngine {
         b: KeyspaceId,
         options: &WriteOptions,
     ) -> Op<'_, Written> {
-        LIMITS
-            .check_swap("swap_keyspaces", a, b)
-            .and_then(|()| {
-                self.commit(
-                    "swap_keyspaces",
-                    options,
-                    &[Delta::Change(Change::Swap { a, b })],
-                    None,
-                )
-            })
-            .into()
+        let commit = |()| self.commit("swap_keyspaces", options, Change::Swap { a, b });
+        LIMITS.check_swap("swap_keyspaces", a, b).and_then(commit).into()
     }
 
     fn keyspace_len(&self, keyspace: KeyspaceId) -> Op<'_, KeyspaceLen> {
@@ -478,7 +415,7 @@ impl Bulk for MemoryEngine {
             .and_then(|()| {
                 let (from, to) = range.to_half_open();
                 let change = Change::DeleteRange { keyspace, from: &from, to: to.as_deref() };
-                self.commit("delete_range", options, &[Delta::Change(change)], None)
+                self.commit("delete_range", options, change)
             })
             .into()
     }
@@ -510,10 +447,7 @@ impl Checkpoint for MemoryEngine {
             let view = self.shared.open_state("checkpoint")?.view_of(.., self.now());
             checkpoint::start(&self.host, view, &directory)
         };
-        match start() {
-            Ok(running) => Op::pending(running),
-            Err(error) => Op::err(error),
-        }
+        start().map_or_else(Op::err, Op::pending)
     }
 
     fn checkpoint_upon<'a>(&'a self, _base: &'a str, directory: &'a str) -> Op<'a, CheckpointInfo> {

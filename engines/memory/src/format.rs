@@ -161,15 +161,11 @@ impl<'b> Reader<'b> {
     }
 
     fn bytes(&mut self, len: usize) -> Option<&'b [u8]> {
-        let (bytes, rest) = self.rest.split_at_checked(len)?;
-        self.rest = rest;
-        Some(bytes)
+        self.rest.split_off(..len)
     }
 
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (bytes, rest) = self.rest.split_first_chunk::<N>()?;
-        self.rest = rest;
-        Some(*bytes)
+        self.bytes(N)?.try_into().ok()
     }
 
     fn u32(&mut self) -> Option<u32> {

@@ -58,33 +58,24 @@ pub(crate) fn scan_chunk<'r>(
     scanned
 }
 
-/// The position of a sweep: it continues after `last`, and stops at `end`, the greatest key when it
-/// began. Later keys above `end` need no visit, so a sweep ends even while keys are appended.
-struct SweepPosition {
-    last: Option<Vec<u8>>,
-    end: Vec<u8>,
-}
-
-/// The first byte of a cursor.
+/// The first byte of a cursor: `version(1) | length of end(4, little-endian) | end | last`.
+///
+/// A sweep continues after `last`, and stops at `end`, the greatest key when it began. Later keys
+/// above `end` need no visit, so a sweep ends even while keys are appended.
 const CURSOR_VERSION: u8 = 1;
 
-impl SweepPosition {
-    /// `version(1) | length of end(4, little-endian) | end | last`.
-    fn encode(&self) -> SweepCursor {
-        let mut bytes = vec![CURSOR_VERSION];
-        let end_bytes = u32::try_from(self.end.len()).unwrap_or(u32::MAX);
-        bytes.extend_from_slice(&end_bytes.to_le_bytes());
-        bytes.extend_from_slice(&self.end);
-        bytes.extend_from_slice(self.last.as_deref().unwrap_or_default());
-        SweepCursor::from_bytes(&bytes)
-    }
+fn encode_cursor(rest: KeyRange) -> Option<SweepCursor> {
+    let (Bound::Excluded(last), Bound::Included(end)) = (rest.start, rest.end) else { return None };
+    let end_bytes = u32::try_from(end.len()).unwrap_or(u32::MAX).to_le_bytes();
+    Some(SweepCursor::from_bytes(&[&[CURSOR_VERSION][..], &end_bytes, &end, &last].concat()))
+}
 
-    fn decode(cursor: &SweepCursor) -> Option<Self> {
-        let rest = cursor.as_bytes().strip_prefix(&[CURSOR_VERSION])?;
-        let (end_bytes, rest) = rest.split_first_chunk::<4>()?;
-        let (end, last) = rest.split_at_checked(u32::from_le_bytes(*end_bytes) as usize)?;
-        (last <= end).then(|| Self { last: Some(last.to_vec()), end: end.to_vec() })
-    }
+fn decode_cursor(cursor: &SweepCursor) -> Option<KeyRange> {
+    let rest = cursor.as_bytes().strip_prefix(&[CURSOR_VERSION])?;
+    let (end_bytes, rest) = rest.split_first_chunk::<4>()?;
+    let (end, last) = rest.split_at_checked(u32::from_le_bytes(*end_bytes) as usize)?;
+    let start = Bound::Excluded(last.to_vec());
+    (last <= end).then(|| KeyRange { start, end: Bound::Included(end.to_vec()) })
 }
 
 /// The range that a sweep still has to visit. `None` if it is at its end.
@@ -95,17 +86,12 @@ pub(crate) fn sweep_range(
     cursor: &SweepCursor,
     greatest_key: impl FnOnce() -> Option<Vec<u8>>,
 ) -> Result<Option<KeyRange>> {
-    let position = if cursor.is_start() {
-        match greatest_key() {
-            None => return Ok(None),
-            Some(end) => SweepPosition { last: None, end },
-        }
-    } else {
-        SweepPosition::decode(cursor)
-            .ok_or_else(|| Error::invalid("sweep", "the cursor is not one of this engine"))?
-    };
-    let start = position.last.map_or(Bound::Unbounded, Bound::Excluded);
-    Ok(Some(KeyRange { start, end: Bound::Included(position.end) }))
+    if cursor.is_start() {
+        let up_to = |end| KeyRange { start: Bound::Unbounded, end: Bound::Included(end) };
+        return Ok(greatest_key().map(up_to));
+    }
+    let foreign = || Error::invalid("sweep", "the cursor is not one of this engine");
+    decode_cursor(cursor).map(Some).ok_or_else(foreign)
 }
 
 /// Visits one step of a sweep over `entries`, which are those of `range` in key order.
@@ -117,12 +103,7 @@ pub(crate) fn sweep_chunk<'r>(
 ) -> Swept {
     let limits = ScanLimits { entries: budget.max(1), bytes: usize::MAX };
     let scanned = scan_chunk(entries, range, Direction::Forward, limits, visit);
-    let next = match scanned.rest {
-        Some(KeyRange { start: Bound::Excluded(last), end: Bound::Included(end) }) => {
-            Some(SweepPosition { last: Some(last), end }.encode())
-        }
-        _ => None,
-    };
+    let next = scanned.rest.and_then(encode_cursor);
     Swept { next, visited: scanned.visited, ticket: CommitTicket::NONE }
 }
 
@@ -132,8 +113,9 @@ mod tests {
 
     #[test]
     fn a_foreign_cursor_is_refused() {
-        let position = SweepPosition { last: Some(b"b".to_vec()), end: b"d".to_vec() };
-        let range = sweep_range(&position.encode(), || None).unwrap().unwrap();
+        let rest =
+            KeyRange { start: Bound::Excluded(b"b".to_vec()), end: Bound::Included(b"d".to_vec()) };
+        let range = sweep_range(&encode_cursor(rest).unwrap(), || None).unwrap().unwrap();
         assert_eq!(range.start, Bound::Excluded(b"b".to_vec()));
         assert_eq!(range.end, Bound::Included(b"d".to_vec()));
         for bytes in

@@ -54,7 +54,6 @@ impl MemorySnapshot {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl KvRead for MemorySnapshot {
     fn get_with<'a>(
         &'a self,
@@ -75,10 +74,6 @@ impl KvRead for MemorySnapshot {
         visit: &'a mut (dyn FnMut(usize, Entry<'_>) + Send + 'a),
     ) -> Op<'a, Seen> {
         self.read_many(keyspace, keys, visit).into()
-    }
-
-    fn prefetch(&self, _: KeyspaceId, _: &[&[u8]]) -> bool {
-        false
     }
 
     fn sweep<'a>(

@@ -170,13 +170,10 @@ impl MemoryTransaction {
             ));
         }
         self.write_bytes = bytes;
-        self.index(self.writes.len(), write.keyspace, write.key.clone());
+        let keys = self.overlay.entry(write.keyspace).or_default();
+        keys.insert(write.key.clone(), self.writes.len());
         self.writes.push(write);
         Ok(())
-    }
-
-    fn index(&mut self, index: usize, keyspace: KeyspaceId, key: Vec<u8>) {
-        self.overlay.entry(keyspace).or_default().insert(key, index);
     }
 
     fn validate(&self, state: &State) -> Result<()> {
@@ -286,7 +283,6 @@ fn observed(range: &KeyRange, rest: Option<&KeyRange>, direction: Direction) -> 
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl KvRead for MemoryTransaction {
     fn get_with<'a>(
         &'a self,
@@ -307,10 +303,6 @@ impl KvRead for MemoryTransaction {
         visit: &'a mut (dyn FnMut(usize, Entry<'_>) + Send + 'a),
     ) -> Op<'a, Seen> {
         self.read_many(keyspace, keys, visit).into()
-    }
-
-    fn prefetch(&self, _: KeyspaceId, _: &[&[u8]]) -> bool {
-        false
     }
 
     fn sweep<'a>(
@@ -405,11 +397,8 @@ impl Transaction for MemoryTransaction {
         self.writes.truncate(writes);
         self.write_bytes = self.writes.iter().map(PendingWrite::bytes).sum();
         self.overlay.clear();
-        for index in 0..self.writes.len() {
-            let PendingWrite { keyspace, key, .. } = &self.writes[index];
-            let keyspace = *keyspace;
-            let key = key.clone();
-            self.index(index, keyspace, key);
+        for (index, write) in self.writes.iter().enumerate() {
+            self.overlay.entry(write.keyspace).or_default().insert(write.key.clone(), index);
         }
         Ok(())
     }
