@@ -115,7 +115,6 @@ impl Drop for LogMapEngine {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl KvRead for LogMapEngine {
     fn get_with<'a>(
         &'a self,
@@ -146,10 +145,6 @@ impl KvRead for LogMapEngine {
         }
         let seen = self.store.get(keyspace, keys, visit);
         self.store.core.answer(options.completion, seen.ticket, |ticket| Seen { ticket, ..seen })
-    }
-
-    fn prefetch(&self, _: KeyspaceId, _: &[&[u8]]) -> bool {
-        false
     }
 
     /// Visits keys in order, up to the key that was the greatest when the sweep began. So a sweep
@@ -227,7 +222,6 @@ impl Ordered for LogMapEngine {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl KvEngine for LogMapEngine {
     fn get_parts_with<'a>(
         &'a self,
@@ -242,17 +236,6 @@ impl KvEngine for LogMapEngine {
         }
         let seen = self.store.get(keyspace, &[key], &mut |_, entry| visit(Parts::of(entry, spans)));
         self.store.core.answer(options.completion, seen.ticket, |ticket| Seen { ticket, ..seen })
-    }
-
-    fn sweep_keys<'a>(
-        &'a self,
-        keyspace: KeyspaceId,
-        cursor: &'a SweepCursor,
-        budget: usize,
-        options: &ReadOptions,
-        visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
-    ) -> Op<'a, Swept> {
-        self.sweep(keyspace, cursor, budget, options, visit)
     }
 
     fn put<'a>(

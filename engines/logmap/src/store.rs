@@ -16,8 +16,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::Waker;
 
 use ferrokit_engine::{
-    BatchOp, Change, Clock, CommitTicket, Delta, Direction, Durability, Entry, Error, KeyEdit,
-    KeyRange, KeyspaceId, Result, ScanLimits, Scanned, Seen, UnixMillis, Update, WriteBatch,
+    BatchOp, Change, Clock, CommitTicket, Delta, Direction, Durability, Entry, Error, KeyRange,
+    KeyspaceId, Result, ScanLimits, Scanned, Seen, UnixMillis, Update, WriteBatch,
 };
 use ferrokit_storage::{
     DurableCore, Host, JobHandle, Log, LogConfig, LogPosition, SpaceEffect, identity,
@@ -138,19 +138,9 @@ impl Store {
         let ticket = appended.ticket(durability);
         let mut cleared = None;
         for change in changes {
-            match change {
-                Delta::Change(Change::Clear { .. } | Change::Swap { .. }) => {
-                    state.keyspaces_changed = state.keyspaces_changed.join(ticket);
-                }
-                Delta::Edit(KeyEdit { key, .. })
-                | Delta::Change(
-                    Change::Put { key, .. }
-                    | Change::Delete { key, .. }
-                    | Change::Expired { key, .. },
-                ) => {
-                    self.core.pending().note(xxh3_64(key), ticket);
-                }
-                Delta::Change(Change::DeleteRange { .. }) => {}
+            match change.key() {
+                Some((_, key)) => self.core.pending().note(xxh3_64(key), ticket),
+                None => state.keyspaces_changed = state.keyspaces_changed.join(ticket),
             }
             cleared = state.tables.apply(change, appended.start);
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ferrokit_engine::deltas::VisitTimed;
+use ferrokit_engine::deltas::{VisitTimed, whole_values};
 use ferrokit_engine::{
     Change, ChangeBatch, ChangeFeed, ChangePosition, Changes, Delta, DeltaBatch, DeltaFeed, Edit,
     Error, ErrorKind, KeyEdit, LogHistory, Op, Result, Sequence,
@@ -24,7 +24,8 @@ impl Feeds {
             .ok_or_else(|| Error::unsupported("mvcc", "the inner engine has no feed"))
     }
 
-    fn wrap(&self, position: ChangePosition, inner: InnerFeed) -> Box<Feed> {
+    fn wrap(&self, inner: Box<dyn DeltaFeed>) -> Box<Feed> {
+        let position = inner.position();
         self.0.feeds.fetch_add(1, Ordering::AcqRel);
         Box::new(Feed {
             feeds: Self(Arc::clone(&self.0)),
@@ -59,23 +60,18 @@ impl Changes for Feeds {
 
     fn subscribe(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn ChangeFeed>> {
         let opened = self.inner().map_or_else(Op::err, |inner| inner.subscribe(from));
-        opened.map(|feed| self.wrap(feed.position(), InnerFeed::Changes(feed)) as _)
+        opened.map(|feed| self.wrap(whole_values(feed)) as _)
     }
 
     fn subscribe_deltas(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn DeltaFeed>> {
         let opened = self.inner().map_or_else(Op::err, |inner| inner.subscribe_deltas(from));
-        opened.map(|feed| self.wrap(feed.position(), InnerFeed::Deltas(feed)) as _)
+        opened.map(|feed| self.wrap(feed) as _)
     }
-}
-
-enum InnerFeed {
-    Changes(Box<dyn ChangeFeed>),
-    Deltas(Box<dyn DeltaFeed>),
 }
 
 struct Feed {
     feeds: Feeds,
-    inner: InnerFeed,
+    inner: Box<dyn DeltaFeed>,
     position: ChangePosition,
     /// The position of the inner feed. Only the wrapper's own writes lie between the two.
     read: ChangePosition,
@@ -99,7 +95,7 @@ impl Feed {
                 *position = *read;
                 break;
             }
-            let mut pass_on = |next: ChangePosition, time, stored: &[Delta<'_>]| {
+            let mut pass_on = |&DeltaBatch { next, deltas: stored, .. }: &DeltaBatch<'_>, time| {
                 if failure.is_some() {
                     return;
                 }
@@ -112,20 +108,7 @@ impl Feed {
                     Err(error) => *failure = Some(error),
                 }
             };
-            *read = match inner {
-                InnerFeed::Deltas(feed) => {
-                    let mut visit = |it: &DeltaBatch<'_>, time| pass_on(it.next, time, it.deltas);
-                    feed.next_timed_with(budget_bytes, &mut visit).await?
-                }
-                InnerFeed::Changes(feed) => {
-                    let mut visit = |batch: &ChangeBatch<'_>| {
-                        let deltas: Vec<_> =
-                            batch.changes.iter().copied().map(Delta::Change).collect();
-                        pass_on(batch.next, None, &deltas);
-                    };
-                    feed.next_with(budget_bytes, &mut visit).await?
-                }
-            };
+            *read = inner.next_timed_with(budget_bytes, &mut pass_on).await?;
         }
         Ok(*position)
     }
