@@ -257,9 +257,8 @@ fn open_layers(host: &Host, url: &EngineUrl, read_only: Option<ReadOnlyOptions>)
     let common = CommonOptions::from_url(&url)?;
     let read_only = common.read_only.or(read_only);
     let host = &read_only.map_or_else(|| host.clone(), |_| read_only::with_forward_clock(host));
-    let prepare_engine = match find(url.engine(), "engine")?.open {
-        Open::Engine(prepare) => prepare,
-        Open::Wrapper(_) => return Err(unknown("engine", url.engine())),
+    let Open::Engine(prepare_engine) = find(url.engine(), "engine")?.open else {
+        return Err(unknown("engine", url.engine()));
     };
     let wrap = match url.wrapper() {
         None => None,

@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use ferrokit_engine::{
     Bulk, Capabilities, Changes, Checkpoint, Clock, CommitTicket, Durability, EditBatch,
     EditBatches, EditValue, Entry, Error, Ingest, Inventory, KeyRange, KeyspaceId, KeyspaceLen,
-    KvEngine, KvRead, Op, Ordered, PartitionId, Partitions, Parts, ReadOptions, Seen, Snapshot,
-    Snapshots, Span, Stats, SweepCursor, Swept, Transactions, UnixMillis, Update, Usage,
-    VisitCandidate, WriteBatch, WriteOptions, Written,
+    KvEngine, Op, PartitionId, Partitions, Parts, ReadOptions, Seen, Snapshot, Snapshots, Span,
+    Stats, SweepCursor, Swept, Transactions, UnixMillis, Update, Usage, VisitCandidate, WriteBatch,
+    WriteOptions, Written,
 };
 use ferrokit_storage::DirLock;
 
@@ -18,9 +18,10 @@ use super::unexpired::{Unexpired, VisitKeyed};
 
 /// Passes reads on, and refuses writes. It has no checkpoints and no feed, because both need the
 /// engine's jobs.
-pub(super) struct ReadOnly {
+pub(super) type ReadOnly = Unexpired<Wrapped>;
+
+pub(super) struct Wrapped {
     engine: Arc<dyn KvEngine>,
-    reads: Unexpired,
     capabilities: Capabilities,
     lock: Mutex<Option<Box<dyn DirLock>>>,
 }
@@ -37,13 +38,13 @@ impl ReadOnly {
             transactions: None,
             ..engine.capabilities().clone()
         };
-        let reads = Unexpired::new(Arc::clone(&engine) as _, clock);
-        Self { engine, reads, capabilities, lock: Mutex::new(lock) }
+        let source = Arc::clone(&engine);
+        Self::over(source, clock, Wrapped { engine, capabilities, lock: Mutex::new(lock) })
     }
 
     fn refuse<'a, T>(&self, operation: &'static str) -> Op<'a, T> {
         let refusal = || Error::unsupported(operation, "the store is open read-only");
-        Op::err(self.reads.check_open(operation).err().unwrap_or_else(refusal))
+        Op::err(self.check_open(operation).err().unwrap_or_else(refusal))
     }
 
     fn if_open<'a, T>(
@@ -51,48 +52,7 @@ impl ReadOnly {
         operation: &'static str,
         run: impl FnOnce() -> Op<'a, T>,
     ) -> Op<'a, T> {
-        self.reads.check_open(operation).map_or_else(Op::err, |()| run())
-    }
-}
-
-impl KvRead for ReadOnly {
-    fn get_with<'a>(
-        &'a self,
-        keyspace: KeyspaceId,
-        key: &'a [u8],
-        options: &ReadOptions,
-        visit: &'a mut (dyn FnMut(Entry<'_>) + Send + 'a),
-    ) -> Op<'a, Seen> {
-        self.reads.get_with(keyspace, key, options, visit)
-    }
-
-    fn get_many_with<'a>(
-        &'a self,
-        keyspace: KeyspaceId,
-        keys: &'a [&'a [u8]],
-        options: &ReadOptions,
-        visit: &'a mut (dyn FnMut(usize, Entry<'_>) + Send + 'a),
-    ) -> Op<'a, Seen> {
-        self.reads.get_many_with(keyspace, keys, options, visit)
-    }
-
-    fn prefetch(&self, keyspace: KeyspaceId, keys: &[&[u8]]) -> bool {
-        self.reads.prefetch(keyspace, keys)
-    }
-
-    fn sweep<'a>(
-        &'a self,
-        keyspace: KeyspaceId,
-        cursor: &'a SweepCursor,
-        budget: usize,
-        options: &ReadOptions,
-        visit: &'a mut VisitKeyed<'a>,
-    ) -> Op<'a, Swept> {
-        self.reads.sweep(keyspace, cursor, budget, options, visit)
-    }
-
-    fn as_ordered(&self) -> Option<&dyn Ordered> {
-        self.reads.as_ordered()
+        self.check_open(operation).map_or_else(Op::err, |()| run())
     }
 }
 
@@ -107,14 +67,14 @@ impl KvEngine for ReadOnly {
     ) -> Op<'a, Seen> {
         let options = *options;
         Op::start(async move {
-            let mut filter = self.reads.filter("get_parts")?;
+            let mut filter = self.filter("get_parts")?;
             let mut show = |parts: Parts<'_>| {
                 if filter.shows(parts.expire_at) {
                     visit(parts);
                 }
             };
             let seen =
-                self.engine.get_parts_with(keyspace, key, spans, &options, &mut show).await?;
+                self.own.engine.get_parts_with(keyspace, key, spans, &options, &mut show).await?;
             Ok(Seen { found: filter.shown, ..seen })
         })
     }
@@ -129,10 +89,10 @@ impl KvEngine for ReadOnly {
     ) -> Op<'a, Swept> {
         let options = *options;
         Op::start(async move {
-            let mut filter = self.reads.filter("sweep")?;
+            let mut filter = self.filter("sweep")?;
             let mut show = filter.keyed(visit);
             let swept =
-                self.engine.sweep_keys(keyspace, cursor, budget, &options, &mut show).await?;
+                self.own.engine.sweep_keys(keyspace, cursor, budget, &options, &mut show).await?;
             drop(show);
             Ok(Swept { visited: filter.shown, ..swept })
         })
@@ -179,11 +139,11 @@ impl KvEngine for ReadOnly {
     }
 
     fn committed(&self, ticket: CommitTicket) -> Op<'_, ()> {
-        self.engine.committed(ticket)
+        self.own.engine.committed(ticket)
     }
 
     fn sync(&self, level: Durability) -> Op<'_, ()> {
-        self.if_open("sync", || self.capabilities.check_durability("sync", level).into())
+        self.if_open("sync", || self.own.capabilities.check_durability("sync", level).into())
     }
 
     fn clear_keyspace(&self, _: KeyspaceId, _: &WriteOptions) -> Op<'_, Written> {
@@ -195,32 +155,32 @@ impl KvEngine for ReadOnly {
     }
 
     fn keyspace_len(&self, keyspace: KeyspaceId) -> Op<'_, KeyspaceLen> {
-        self.if_open("keyspace_len", || self.engine.keyspace_len(keyspace))
+        self.if_open("keyspace_len", || self.own.engine.keyspace_len(keyspace))
     }
 
     fn capabilities(&self) -> &Capabilities {
-        &self.capabilities
+        &self.own.capabilities
     }
 
     fn stats(&self) -> Stats {
-        let mut stats = self.engine.stats();
+        let mut stats = self.own.engine.stats();
         stats.push(STAT_NAME, 1);
         stats
     }
 
     /// The inner engine is only dropped. It has nothing to save, and would wait for its jobs.
     fn close(&self) -> Op<'_, ()> {
-        self.reads.close();
-        *self.lock.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        self.mark_closed();
+        *self.own.lock.lock().unwrap_or_else(PoisonError::into_inner) = None;
         Op::ok(())
     }
 
     fn as_bulk(&self) -> Option<&dyn Bulk> {
-        self.engine.as_bulk().map(|_| self as _)
+        self.own.engine.as_bulk().map(|_| self as _)
     }
 
     fn as_snapshots(&self) -> Option<&dyn Snapshots> {
-        self.engine.as_snapshots().map(|_| self as _)
+        self.own.engine.as_snapshots().map(|_| self as _)
     }
 
     fn as_checkpoint(&self) -> Option<&dyn Checkpoint> {
@@ -236,23 +196,22 @@ impl KvEngine for ReadOnly {
     }
 
     fn as_edit_batches(&self) -> Option<&dyn EditBatches> {
-        self.engine.as_edit_batches().map(|_| self as _)
+        self.own.engine.as_edit_batches().map(|_| self as _)
     }
 
     fn as_inventory(&self) -> Option<&dyn Inventory> {
-        self.engine.as_inventory().map(|_| self as _)
+        self.own.engine.as_inventory().map(|_| self as _)
     }
 
     fn as_partitions(&self) -> Option<&dyn Partitions> {
-        self.engine.as_partitions().map(|_| self as _)
+        self.own.engine.as_partitions().map(|_| self as _)
     }
 }
 
 impl Snapshots for ReadOnly {
     fn snapshot(&self) -> Op<'_, Arc<dyn Snapshot>> {
-        let Some(snapshots) = self.engine.as_snapshots() else { return missing("snapshot") };
-        self.if_open("snapshot", || snapshots.snapshot())
-            .map(|snapshot| Arc::new(self.reads.of_snapshot(snapshot)) as _)
+        let Some(snapshots) = self.own.engine.as_snapshots() else { return missing("snapshot") };
+        self.if_open("snapshot", || snapshots.snapshot()).map(|snapshot| self.of_snapshot(snapshot))
     }
 }
 
@@ -281,12 +240,12 @@ impl EditBatches for ReadOnly {
 
 impl Inventory for ReadOnly {
     fn count(&self) -> Op<'_, bool> {
-        let Some(inventory) = self.engine.as_inventory() else { return missing("count") };
+        let Some(inventory) = self.own.engine.as_inventory() else { return missing("count") };
         self.if_open("count", || inventory.count())
     }
 
     fn usage(&self) -> Usage {
-        self.engine.as_inventory().map(Inventory::usage).unwrap_or_default()
+        self.own.engine.as_inventory().map(Inventory::usage).unwrap_or_default()
     }
 
     /// Nothing is evicted through a view.
@@ -300,21 +259,21 @@ impl Inventory for ReadOnly {
         budget: usize,
         visit: &'a mut VisitCandidate<'a>,
     ) -> Op<'a, Option<SweepCursor>> {
-        let Some(inventory) = self.engine.as_inventory() else { return missing("walk") };
+        let Some(inventory) = self.own.engine.as_inventory() else { return missing("walk") };
         self.if_open("walk", || inventory.walk(cursor, budget, visit))
     }
 }
 
 impl Partitions for ReadOnly {
     fn used_keyspaces(&self, partition: Option<PartitionId>) -> Op<'_, Vec<KeyspaceId>> {
-        let Some(partitions) = self.engine.as_partitions() else {
+        let Some(partitions) = self.own.engine.as_partitions() else {
             return missing("used_keyspaces");
         };
         self.if_open("used_keyspaces", || partitions.used_keyspaces(partition))
     }
 
     fn partition_usage(&self, partition: PartitionId) -> Usage {
-        self.engine.as_partitions().map(|it| it.partition_usage(partition)).unwrap_or_default()
+        self.own.engine.as_partitions().map(|it| it.partition_usage(partition)).unwrap_or_default()
     }
 
     fn erase_cleared(&self) -> Op<'_, ()> {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::{Deref, Range};
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -244,18 +244,6 @@ impl File for OverlayFile {
         if offset.saturating_add(len as u64) > self.content.len() {
             return Err(Error::invalid("fs.map", "beyond the end").with_file(&self.path));
         }
-        Ok(Box::new(Copied(self.read_now(offset, len)?)))
+        Ok(Box::new(self.read_now(offset, len)?))
     }
 }
-
-struct Copied(Vec<u8>);
-
-impl Deref for Copied {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        &self.0
-    }
-}
-
-impl Mapping for Copied {}

@@ -14,11 +14,13 @@ use ferrokit_engine::{
 pub(super) type VisitKeyed<'a> = dyn FnMut(&[u8], Entry<'_>) + Send + 'a;
 
 /// Reads an engine or one of its snapshots.
-pub(super) struct Unexpired {
+pub(super) struct Unexpired<T> {
     source: Arc<dyn KvRead>,
     shared: Arc<ClockAndStatus>,
-    /// The time and the sequence of a snapshot.
-    snapshot: Option<(UnixMillis, Option<Sequence>)>,
+    /// The time of a snapshot.
+    fixed_time: Option<UnixMillis>,
+    /// What only an engine has, or the sequence of a snapshot.
+    pub(super) own: T,
 }
 
 /// What an engine shares with its snapshots.
@@ -27,19 +29,24 @@ struct ClockAndStatus {
     is_closed: AtomicBool,
 }
 
-impl Unexpired {
-    pub(super) fn new(source: Arc<dyn KvRead>, clock: Arc<dyn Clock>) -> Self {
+impl<T> Unexpired<T> {
+    pub(super) fn over(source: Arc<dyn KvRead>, clock: Arc<dyn Clock>, own: T) -> Self {
         let shared = ClockAndStatus { clock, is_closed: false.into() };
-        Self { source, shared: Arc::new(shared), snapshot: None }
+        Self { source, shared: Arc::new(shared), fixed_time: None, own }
     }
 
     /// Returns the reader of a snapshot that was just opened.
-    pub(super) fn of_snapshot(&self, source: Arc<dyn Snapshot>) -> Self {
-        let snapshot = Some((self.opened_at(), source.sequence()));
-        Self { source, shared: Arc::clone(&self.shared), snapshot }
+    pub(super) fn of_snapshot(&self, source: Arc<dyn Snapshot>) -> Arc<dyn Snapshot> {
+        let fixed_time = Some(self.now());
+        let own = source.sequence();
+        Arc::new(Unexpired { source, shared: Arc::clone(&self.shared), fixed_time, own })
     }
 
-    pub(super) fn close(&self) {
+    fn now(&self) -> UnixMillis {
+        self.fixed_time.unwrap_or_else(|| self.shared.clock.now())
+    }
+
+    pub(super) fn mark_closed(&self) {
         self.shared.is_closed.store(true, Ordering::Release);
     }
 
@@ -53,13 +60,13 @@ impl Unexpired {
     /// Returns the filter for one read.
     pub(super) fn filter(&self, operation: &'static str) -> Result<Filter<'_>> {
         self.check_open(operation)?;
-        Ok(Filter { reader: self, now: None, shown: 0 })
+        Ok(Filter { clock: &*self.shared.clock, now: self.fixed_time, shown: 0 })
     }
 }
 
 /// Decides which entries a read shows, and counts them.
 pub(super) struct Filter<'a> {
-    reader: &'a Unexpired,
+    clock: &'a dyn Clock,
     /// One time for all entries, so that those of a batch expire together.
     now: Option<UnixMillis>,
     pub(super) shown: usize,
@@ -67,7 +74,7 @@ pub(super) struct Filter<'a> {
 
 impl Filter<'_> {
     pub(super) fn shows(&mut self, expire_at: Option<UnixMillis>) -> bool {
-        let now = || self.reader.opened_at();
+        let now = || self.clock.now();
         let shows = expire_at.is_none_or(|at| at > *self.now.get_or_insert_with(now));
         self.shown += usize::from(shows);
         shows
@@ -86,7 +93,7 @@ impl Filter<'_> {
     }
 }
 
-impl KvRead for Unexpired {
+impl<T: Send + Sync> KvRead for Unexpired<T> {
     fn get_with<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -154,7 +161,7 @@ impl KvRead for Unexpired {
     }
 }
 
-impl Ordered for Unexpired {
+impl<T: Send + Sync> Ordered for Unexpired<T> {
     fn scan_with<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -178,13 +185,12 @@ impl Ordered for Unexpired {
     }
 }
 
-impl Snapshot for Unexpired {
+impl Snapshot for Unexpired<Option<Sequence>> {
     fn sequence(&self) -> Option<Sequence> {
-        self.snapshot.and_then(|(_, sequence)| sequence)
+        self.own
     }
 
-    /// The current time, unless this reads a snapshot.
     fn opened_at(&self) -> UnixMillis {
-        self.snapshot.map_or_else(|| self.shared.clock.now(), |(opened_at, _)| opened_at)
+        self.now()
     }
 }
