@@ -7,7 +7,7 @@ mod view;
 use std::ops::Range;
 
 pub use self::limits::PartitionLimits;
-pub use self::view::PartitionView;
+pub use self::view::{PartitionView, shifted_view};
 use crate::entry::KeyspaceId;
 use crate::inventory::Usage;
 use crate::op::Op;

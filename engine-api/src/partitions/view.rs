@@ -1,8 +1,9 @@
-//! [`PartitionView`]: one partition as an engine.
+//! [`PartitionView`] and [`shifted_view`]: a partition or another range of keyspaces as an engine.
 
 #![deny(clippy::missing_trait_methods)]
 
 use std::cell::Cell;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -24,10 +25,22 @@ thread_local! {
 /// neither closes nor syncs the engine, and does not wait for operations that have begun.
 pub struct PartitionView {
     inner: Arc<dyn KvEngine>,
-    partition: PartitionId,
+    /// The engine's id of the view's keyspace 0.
+    first: KeyspaceId,
+    /// `None` in a [`shifted_view`].
+    partition: Option<PartitionId>,
     capabilities: Capabilities,
     is_closed: AtomicBool,
     feeds: Arc<OpenFeeds>,
+}
+
+/// Shows a range of keyspaces as an engine, without feeds or an inventory.
+///
+/// It adds the start of the range to any id, and leaves the check to `inner`. So the ids of a
+/// partition reach the same range within that partition. The statistics are those of `inner`, and
+/// closing the view does nothing.
+pub fn shifted_view(inner: Arc<dyn KvEngine>, keyspaces: Range<KeyspaceId>) -> Arc<dyn KvEngine> {
+    Arc::new(PartitionView::of_range(inner, keyspaces, None))
 }
 
 impl PartitionView {
@@ -37,8 +50,18 @@ impl PartitionView {
     /// `Unsupported` if the engine has no partitions.
     pub fn new(inner: Arc<dyn KvEngine>, partition: PartitionId) -> Result<Self> {
         inner.as_partitions().ok_or_else(|| lacks("partition_view", "partitions"))?;
+        Ok(Self::of_range(inner, partition.keyspaces(), Some(partition)))
+    }
+
+    fn of_range(
+        inner: Arc<dyn KvEngine>,
+        keyspaces: Range<KeyspaceId>,
+        partition: Option<PartitionId>,
+    ) -> Self {
+        let first = keyspaces.start;
         let capabilities = Capabilities {
-            max_keyspaces: PartitionId::KEYSPACES,
+            max_keyspaces: keyspaces.end.0.saturating_sub(first.0),
+            changes: partition.is_some() && inner.capabilities().changes,
             ordered: false,
             bulk: false,
             snapshots: false,
@@ -46,12 +69,12 @@ impl PartitionView {
             ..inner.capabilities().clone()
         };
         let feeds = Arc::new(OpenFeeds::new(Arc::clone(&inner)));
-        Ok(Self { inner, partition, capabilities, is_closed: AtomicBool::new(false), feeds })
+        Self { inner, first, partition, capabilities, is_closed: AtomicBool::new(false), feeds }
     }
 
     /// Returns the partition that it shows.
     pub fn partition(&self) -> PartitionId {
-        self.partition
+        self.partition.expect("a shifted view hides its type, its feeds and its inventory")
     }
 
     #[inline]
@@ -76,8 +99,10 @@ impl PartitionView {
 
     #[inline]
     fn id_of(&self, operation: &'static str, local: KeyspaceId) -> Result<KeyspaceId> {
-        self.capabilities.check_keyspace(operation, local)?;
-        Ok(KeyspaceId(self.partition.keyspaces().start.0 + local.0))
+        if self.partition.is_some() {
+            self.capabilities.check_keyspace(operation, local)?;
+        }
+        Ok(KeyspaceId(self.first.0.saturating_add(local.0)))
     }
 }
 
@@ -103,9 +128,9 @@ impl KvRead for PartitionView {
     }
 
     fn prefetch(&self, keyspace: KeyspaceId, keys: &[&[u8]]) -> bool {
-        match self.partition.keyspace(keyspace) {
-            Some(id) => self.inner.prefetch(id, keys),
-            None => self.inner.prefetch(KeyspaceId(0), &[]),
+        match self.id_of("prefetch", keyspace) {
+            Ok(id) => self.inner.prefetch(id, keys),
+            Err(_) => self.inner.prefetch(KeyspaceId(0), &[]),
         }
     }
 
@@ -237,14 +262,19 @@ impl KvEngine for PartitionView {
     }
 
     fn stats(&self) -> Stats {
+        if self.partition.is_none() {
+            return self.inner.stats();
+        }
         let mut stats = Stats::new();
         stats.push("data_bytes", self.usage().bytes);
         stats
     }
 
     fn close(&self) -> Op<'_, ()> {
-        self.is_closed.store(true, Ordering::Release);
-        self.feeds.end_at(self.position());
+        if self.partition.is_some() {
+            self.is_closed.store(true, Ordering::Release);
+            self.feeds.end_at(self.position());
+        }
         Op::ok(())
     }
 
@@ -261,7 +291,7 @@ impl KvEngine for PartitionView {
     }
 
     fn as_changes(&self) -> Option<&dyn Changes> {
-        self.inner.as_changes().map(|_| self as _)
+        self.partition.and(self.inner.as_changes()).map(|_| self as _)
     }
 
     fn as_transactions(&self) -> Option<&dyn Transactions> {
@@ -273,7 +303,7 @@ impl KvEngine for PartitionView {
     }
 
     fn as_inventory(&self) -> Option<&dyn Inventory> {
-        self.inner.as_inventory().map(|_| self as _)
+        self.partition.and(self.inner.as_inventory()).map(|_| self as _)
     }
 
     fn as_partitions(&self) -> Option<&dyn Partitions> {
@@ -310,7 +340,8 @@ impl Inventory for PartitionView {
     }
 
     fn usage(&self) -> Usage {
-        self.inner.as_partitions().map(|it| it.partition_usage(self.partition)).unwrap_or_default()
+        let partitions = self.inner.as_partitions();
+        partitions.map(|it| it.partition_usage(self.partition())).unwrap_or_default()
     }
 
     /// A partition does not evict to make room for others.
@@ -324,7 +355,7 @@ impl Inventory for PartitionView {
         budget: usize,
         visit: &'a mut VisitCandidate<'a>,
     ) -> Op<'a, Option<SweepCursor>> {
-        let partition = self.partition;
+        let partition = self.partition();
         let walk = async move {
             let partitions =
                 self.inner.as_partitions().ok_or_else(|| lacks("walk", "partitions"))?;
@@ -364,7 +395,7 @@ impl Changes for PartitionView {
             return Op::err(lacks("subscribe", "feed"));
         };
         self.if_open("subscribe", || changes.subscribe(from))
-            .map(|feed| Box::new(PartitionFeed::new(feed, self.partition, &self.feeds)) as _)
+            .map(|feed| Box::new(PartitionFeed::new(feed, self.partition(), &self.feeds)) as _)
     }
 
     fn subscribe_deltas(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn DeltaFeed>> {
@@ -372,7 +403,7 @@ impl Changes for PartitionView {
             return Op::err(lacks("subscribe", "feed"));
         };
         self.if_open("subscribe", || changes.subscribe_deltas(from))
-            .map(|feed| Box::new(PartitionFeed::new(feed, self.partition, &self.feeds)) as _)
+            .map(|feed| Box::new(PartitionFeed::new(feed, self.partition(), &self.feeds)) as _)
     }
 }
 

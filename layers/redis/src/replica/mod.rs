@@ -10,13 +10,12 @@
 //! | `applying` | writes the batches of a primary, so that readers see whole commands |
 //! | `shares` | the part of those batches that concerns one tenant, and its locks |
 //! | `records` | what a store keeps about replication, and what it does not pass on |
-//! | `staging`, `twins` | receives a full sync beside the old data |
+//! | `staging` | receives a full sync beside the old data |
 
 mod applying;
 mod records;
 mod shares;
 mod staging;
-mod twins;
 
 use ferrokit_engine::KeyspaceId;
 

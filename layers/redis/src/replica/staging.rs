@@ -14,10 +14,10 @@
 
 use std::sync::Arc;
 
+use ferrokit_engine::partitions::shifted_view;
 use ferrokit_engine::{Change, Delta, Durability, Error, ErrorKind, KeyspaceId, Result, shrinking};
 
 use super::records::{record_delta, replicated_keyspaces};
-use super::twins::Twins;
 use crate::concurrency::claims::Claimed;
 use crate::db::Listing;
 use crate::layout::keyspaces::{REPLICATION, SPOOL, TWINS, is_database, locate, twin_of};
@@ -46,7 +46,8 @@ impl Store {
         // Unlogged entries may reach the device before the log does.
         let record = [(STAGING_KEY, Some([].as_slice()))];
         self.committed(self.set_replication_records(&record, Durability::Synced).await?).await?;
-        let staged = self.replica_on(Arc::new(Twins::of(Arc::clone(self.own_engine()))));
+        let twins = KeyspaceId(TWINS.start)..KeyspaceId(TWINS.end);
+        let staged = self.replica_on(shifted_view(Arc::clone(self.own_engine()), twins));
 
         if let Some(allotments) = Self::allotments_delta(&self.allotments().await?) {
             staged.commit_deltas(&[allotments], &self.applier_options()).await?;
