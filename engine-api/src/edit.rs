@@ -177,8 +177,7 @@ pub struct EditEffect {
 fn take_splice<'a>(bytes: &mut &'a [u8]) -> Option<Splice<'a>> {
     let offset = take_number(bytes)?;
     let removed = take_number(bytes)?;
-    let len = take_number(bytes)?;
-    Some(Splice { offset, removed, inserted: bytes.split_off(..len)? })
+    Some(Splice { offset, removed, inserted: leb128::take_bytes(bytes)? })
 }
 
 #[inline]

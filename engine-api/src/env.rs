@@ -3,7 +3,7 @@
 //! persistent memory.
 
 use std::future::Future;
-use std::hash::{BuildHasher, Hasher, RandomState};
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -163,23 +163,16 @@ impl Clock for SystemClock {
     }
 }
 
+#[derive(Default)]
 struct SystemRandom {
     keys: RandomState,
     counter: AtomicU64,
 }
 
-impl Default for SystemRandom {
-    fn default() -> Self {
-        Self { keys: RandomState::new(), counter: AtomicU64::new(0) }
-    }
-}
-
 impl Random for SystemRandom {
     fn next_u64(&self) -> u64 {
         // SipHash of a counter under a random key.
-        let mut hasher = self.keys.build_hasher();
-        hasher.write_u64(self.counter.fetch_add(1, Ordering::Relaxed));
-        hasher.finish()
+        self.keys.hash_one(self.counter.fetch_add(1, Ordering::Relaxed))
     }
 }
 

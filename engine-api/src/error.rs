@@ -261,10 +261,7 @@ impl fmt::Display for Error {
 // downcast it to the `io::Error` inside.
 impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match &self.0.source {
-            Some(source) => Some(&**source),
-            None => None,
-        }
+        Some(self.0.source.as_deref()?)
     }
 }
 

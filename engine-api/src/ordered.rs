@@ -1,6 +1,6 @@
 //! [`Ordered`]: range scans.
 
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 
 use crate::entry::{Entry, KeyspaceId};
 use crate::op::Op;
@@ -32,17 +32,9 @@ impl KeyRange {
 
     /// Returns whether `key` lies in the range.
     pub fn contains(&self, key: &[u8]) -> bool {
-        let after_start = match &self.start {
-            Bound::Included(start) => key >= start.as_slice(),
-            Bound::Excluded(start) => key > start.as_slice(),
-            Bound::Unbounded => true,
-        };
-        let before_end = match &self.end {
-            Bound::Included(end) => key <= end.as_slice(),
-            Bound::Excluded(end) => key < end.as_slice(),
-            Bound::Unbounded => true,
-        };
-        after_start && before_end
+        let start = self.start.as_ref().map(Vec::as_slice);
+        let end = self.end.as_ref().map(Vec::as_slice);
+        (start, end).contains(&key)
     }
 
     /// Returns the same range as its first key and the first key after it. `None` means that the

@@ -138,9 +138,7 @@ impl EngineUrl {
     /// # Errors
     /// `InvalidArgument` if the value is not a number.
     pub fn take_number(&self, option: &str) -> Result<Option<u64>> {
-        self.take(option)
-            .map(|text| text.parse().map_err(|_| bad_value(option, &text, "a number")))
-            .transpose()
+        self.take_parsed(option, "a number", |text| text.parse().ok())
     }
 
     /// Takes a size: a number of bytes with an optional `KiB`, `MiB`, `GiB` or `TiB`.
@@ -148,11 +146,7 @@ impl EngineUrl {
     /// # Errors
     /// `InvalidArgument` if the value is not a size.
     pub fn take_bytes(&self, option: &str) -> Result<Option<u64>> {
-        self.take(option)
-            .map(|text| {
-                parse_bytes(&text).ok_or_else(|| bad_value(option, &text, "a size such as 64MiB"))
-            })
-            .transpose()
+        self.take_parsed(option, "a size such as 64MiB", |text| units::BYTES.parse(text))
     }
 
     /// Takes a duration: a number with `ms` or `s`.
@@ -160,12 +154,7 @@ impl EngineUrl {
     /// # Errors
     /// `InvalidArgument` if the value is not a duration.
     pub fn take_duration(&self, option: &str) -> Result<Option<Duration>> {
-        self.take(option)
-            .map(|text| {
-                parse_duration(&text)
-                    .ok_or_else(|| bad_value(option, &text, "a duration such as 100ms or 5s"))
-            })
-            .transpose()
+        self.take_parsed(option, "a duration such as 100ms or 5s", parse_duration)
     }
 
     /// Takes `true` or `false`.
@@ -173,9 +162,7 @@ impl EngineUrl {
     /// # Errors
     /// `InvalidArgument` if it is neither.
     pub fn take_bool(&self, option: &str) -> Result<Option<bool>> {
-        self.take(option)
-            .map(|text| text.parse().map_err(|_| bad_value(option, &text, "true or false")))
-            .transpose()
+        self.take_parsed(option, "true or false", |text| text.parse().ok())
     }
 
     /// Takes an option that has one of a few values.
@@ -183,14 +170,20 @@ impl EngineUrl {
     /// # Errors
     /// `InvalidArgument`, which lists the allowed values.
     pub fn take_choice<T: Copy>(&self, option: &str, choices: &[(&str, T)]) -> Result<Option<T>> {
+        let words: Vec<&str> = choices.iter().map(|(word, _)| *word).collect();
+        let find = |text: &str| choices.iter().find(|(word, _)| *word == text).map(|it| it.1);
+        self.take_parsed(option, &format!("one of {}", words.join(", ")), find)
+    }
+
+    fn take_parsed<T>(
+        &self,
+        option: &str,
+        expected: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<Option<T>> {
         let Some(text) = self.take(option) else { return Ok(None) };
-        match choices.iter().find(|(word, _)| *word == text) {
-            Some((_, choice)) => Ok(Some(*choice)),
-            None => {
-                let words: Vec<&str> = choices.iter().map(|(word, _)| *word).collect();
-                Err(bad_value(option, &text, &format!("one of {}", words.join(", "))))
-            }
-        }
+        let why = || format!("option \"{option}\" is \"{}\", not {expected}", shown(&text));
+        parse(&text).map(Some).ok_or_else(|| invalid(why()))
     }
 
     /// Returns the options that parsers have tried to take, whether or not the URL has them. A test
@@ -215,10 +208,6 @@ impl EngineUrl {
 
 fn invalid(message: String) -> Error {
     Error::invalid("engine url", message)
-}
-
-fn bad_value(option: &str, text: &str, expected: &str) -> Error {
-    invalid(format!("option \"{option}\" is \"{}\", not {expected}", shown(text)))
 }
 
 /// Returns text for an error message: limited in length, and printable.
@@ -261,10 +250,6 @@ fn unescape(text: &str) -> Result<String> {
 
 fn hex_digit(byte: u8) -> Option<u8> {
     char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok())
-}
-
-fn parse_bytes(text: &str) -> Option<u64> {
-    units::BYTES.parse(text)
 }
 
 fn parse_duration(text: &str) -> Option<Duration> {

@@ -4,9 +4,10 @@
 //! [`Threshold`] says which ranks are victims.
 
 use std::cmp::Reverse;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use ferrokit_eviction::{RoundEnd, Threshold, mixed};
+use ferrokit_primitives::lock;
 
 use super::{AccessTable, EvictionPolicy, FrequencyOptions};
 use crate::engine::{KvEngine, SweepCursor};
@@ -127,7 +128,7 @@ impl VictimSearch {
     /// Those of [`Inventory::walk`](crate::Inventory::walk). The next step begins a new round.
     pub async fn step(&self, engine: &dyn KvEngine, ranking: &Ranking<'_>) -> Result<SearchStep> {
         let (cursor, round) = {
-            let mut state = self.lock();
+            let mut state = lock(&self.state);
             if let Some(step) = state.step_without_walk(ranking) {
                 return Ok(step);
             }
@@ -149,11 +150,11 @@ impl VictimSearch {
                 fallback::walk(engine, first, &cursor, STEP_ENTRIES, &mut visit)
             }
         };
-        let next = walk.await.inspect_err(|_| self.lock().abandon_round())?;
+        let next = walk.await.inspect_err(|_| lock(&self.state).abandon_round())?;
         if let Some(accesses) = ranking.accesses.filter(|_| ranking.policy.goes_by_use()) {
             accesses.prefetch(met.iter().map(|met| met.hash));
         }
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         // Another thread may have taken the same step meanwhile.
         if state.threshold.round() == round && state.cursor == Some(cursor) {
             state.cursor = next;
@@ -165,14 +166,10 @@ impl VictimSearch {
 
     /// Records that a victim was deleted.
     pub fn note_evicted(&self, victim: &Victim, ranking: &Ranking<'_>) {
-        self.lock().threshold.note_evicted();
+        lock(&self.state).threshold.note_evicted();
         if let Some(accesses) = ranking.accesses {
             accesses.make_ghost(victim.hash);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

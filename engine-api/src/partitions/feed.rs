@@ -6,8 +6,10 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
+
+use ferrokit_primitives::lock;
 
 use super::{PartitionId, view};
 use crate::deltas::VisitTimed;
@@ -33,20 +35,16 @@ impl OpenFeeds {
     }
 
     pub(super) fn end_at(&self, end: ChangePosition) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.end.get_or_insert(end);
         let wakers = std::mem::take(&mut state.wakers);
         drop(state);
         wakers.into_values().for_each(Waker::wake);
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Fails if the view is closed, and has no change after `position`.
     fn check_end(&self, position: ChangePosition) -> Result<()> {
-        let Some(end) = self.lock().end else { return Ok(()) };
+        let Some(end) = lock(&self.state).end else { return Ok(()) };
         let changes = self.engine.as_changes();
         if position >= end || changes.is_some_and(|it| it.has_no_change_between(position, end)) {
             return Err(view::closed("feed"));
@@ -66,7 +64,7 @@ impl OpenFeeds {
             if polled.is_ready() {
                 return polled;
             }
-            self.lock().wakers.insert(feed, context.waker().clone());
+            lock(&self.state).wakers.insert(feed, context.waker().clone());
             self.check_end(from)?;
             Poll::Pending
         })
@@ -83,7 +81,7 @@ pub(super) struct PartitionFeed<F> {
 
 impl<F> PartitionFeed<F> {
     pub(super) fn new(inner: F, partition: PartitionId, feeds: &Arc<OpenFeeds>) -> Self {
-        let mut state = feeds.lock();
+        let mut state = lock(&feeds.state);
         state.opened += 1;
         Self { inner, partition, feeds: Arc::clone(feeds), number: state.opened }
     }
@@ -91,7 +89,7 @@ impl<F> PartitionFeed<F> {
 
 impl<F> Drop for PartitionFeed<F> {
     fn drop(&mut self) {
-        self.feeds.lock().wakers.remove(&self.number);
+        lock(&self.feeds.state).wakers.remove(&self.number);
     }
 }
 
