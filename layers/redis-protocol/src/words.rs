@@ -23,18 +23,10 @@ pub(crate) fn split_words(line: &[u8], arguments: &mut Arguments) -> Option<()> 
 }
 
 /// Splits a line by the same rules.
-pub fn split_line(mut rest: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let mut words = Vec::new();
-    loop {
-        let space = rest.iter().take_while(|byte| is_space(**byte)).count();
-        rest = rest.get(space..)?;
-        if rest.is_empty() {
-            return Some(words);
-        }
-        let mut word = Vec::new();
-        rest = take_word(rest, &mut word)?;
-        words.push(word);
-    }
+pub fn split_line(line: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let mut arguments = Arguments { is_inline: true, ..Arguments::new() };
+    split_words(line, &mut arguments)?;
+    Some(arguments.command(line).from(0).map(Vec::from).collect())
 }
 
 /// Appends the first word of `rest` to `out`. Returns the remaining text.
@@ -59,37 +51,25 @@ fn take_word<'a>(mut rest: &'a [u8], out: &mut Vec<u8>) -> Option<&'a [u8]> {
 /// Appends quoted text to `out`. Returns the text after the closing quote.
 fn take_quoted<'a>(quote: u8, mut rest: &'a [u8], out: &mut Vec<u8>) -> Option<&'a [u8]> {
     loop {
-        match (quote, rest) {
+        let (byte, after) = match (quote, rest) {
             (_, []) => return None,
-            (b'\'', [b'\\', b'\'', after @ ..]) => {
-                out.push(b'\'');
-                rest = after;
-            }
+            (b'\'', [b'\\', b'\'', after @ ..]) => (b'\'', after),
             (b'"', [b'\\', b'x', high, low, after @ ..])
                 if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
             {
-                out.push(hex_value(*high) << 4 | hex_value(*low));
-                rest = after;
+                (hex_value(*high)? << 4 | hex_value(*low)?, after)
             }
-            (b'"', [b'\\', escaped, after @ ..]) => {
-                out.push(match escaped {
-                    b'n' => b'\n',
-                    b'r' => b'\r',
-                    b't' => b'\t',
-                    b'b' => 8,
-                    b'a' => 7,
-                    other => *other,
-                });
-                rest = after;
-            }
-            (_, [byte, after @ ..]) => {
-                if *byte == quote {
-                    return Some(after);
-                }
-                out.push(*byte);
-                rest = after;
-            }
-        }
+            (b'"', [b'\\', b'n', after @ ..]) => (b'\n', after),
+            (b'"', [b'\\', b'r', after @ ..]) => (b'\r', after),
+            (b'"', [b'\\', b't', after @ ..]) => (b'\t', after),
+            (b'"', [b'\\', b'b', after @ ..]) => (8, after),
+            (b'"', [b'\\', b'a', after @ ..]) => (7, after),
+            (b'"', [b'\\', other, after @ ..]) => (*other, after),
+            (_, [byte, after @ ..]) if *byte == quote => return Some(after),
+            (_, [byte, after @ ..]) => (*byte, after),
+        };
+        out.push(byte);
+        rest = after;
     }
 }
 
@@ -98,10 +78,6 @@ fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t'..=b'\r')
 }
 
-fn hex_value(digit: u8) -> u8 {
-    match digit {
-        b'0'..=b'9' => digit - b'0',
-        b'a'..=b'f' => digit - b'a' + 10,
-        _ => digit.wrapping_sub(b'A').wrapping_add(10),
-    }
+fn hex_value(digit: u8) -> Option<u8> {
+    char::from(digit).to_digit(16).map(|value| value as u8)
 }
