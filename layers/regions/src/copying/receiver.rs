@@ -10,7 +10,7 @@ use ferrokit_redis::{Result, Store};
 use super::arrival::{Arrival, Taking};
 use super::part::Part;
 use super::strip::{Note, strip_element, strip_head};
-use super::sweep::{Name, Sweep};
+use super::sweep::{Name, SWEPT_ENTRIES, Sweep};
 use super::visit::{Step, Visit, Walk, advance};
 use super::{adopt, late};
 use crate::keys::{KeyFilter, Keys, OpenKey};
@@ -42,7 +42,7 @@ impl Receiver {
             if !has_shadow && copying.shared_before.covers(scope) {
                 return Ok(false);
             }
-            for name in pass.sweep.next(store, scope, &|_, _| true).await? {
+            for name in pass.sweep.next(SWEPT_ENTRIES, store, scope, &|_, _| true).await? {
                 if !copying.shared_before.contains(name.0, &name.1) {
                     pass.push(name, Job::Adopt, copying);
                 } else if has_shadow {
@@ -86,7 +86,7 @@ impl Receiver {
     ) -> Result<bool> {
         let Self { copying, finishing: pass, .. } = self;
         if pass.visits.is_empty() {
-            for name in pass.sweep.next(store, keys.local().scope(), copied).await? {
+            for name in pass.sweep.next(SWEPT_ENTRIES, store, keys.local().scope(), copied).await? {
                 pass.push(name, Job::Strip, copying);
             }
         }

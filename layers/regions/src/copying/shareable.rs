@@ -2,7 +2,7 @@
 
 use ferrokit_redis::{ClientId, Result, Store, Tally};
 
-use super::sweep::Sweep;
+use super::sweep::{SWEPT_ENTRIES, Sweep};
 use crate::crdt::Kind;
 use crate::shadows::Shadow;
 use crate::state::Scope;
@@ -16,7 +16,7 @@ pub async fn check_shareable(store: &Store, scope: &Scope) -> Result<()> {
     let mut sweep = Sweep::of_values();
     let mut tally = Tally::default();
     while sweep.has_more() {
-        for (database, key) in sweep.next(store, scope, &|_, _| true).await? {
+        for (database, key) in sweep.next(SWEPT_ENTRIES, store, scope, &|_, _| true).await? {
             let mut db = store.db(database, ClientId::default(), &mut tally).unnoticed();
             let Some(key_type) = db.type_of(&key).await? else { continue };
             let is_hash = kind_of(&key, key_type)? == Kind::Hash;

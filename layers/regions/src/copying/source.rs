@@ -93,7 +93,7 @@ impl Source {
         let entries = wanted.clamp(GROUP_ENTRIES_MIN, SWEPT_ENTRIES);
         self.group = Group { start: self.sweep.clone(), entries, sent_bytes: 0 };
         let is_for_tombstones = self.sweep.is_in_shadows();
-        let mut names = self.sweep.next_among(entries, store, keys.local().scope(), filter).await?;
+        let mut names = self.sweep.next(entries, store, keys.local().scope(), filter).await?;
         if let Some(torn) = self
             .torn
             .take()

@@ -74,18 +74,9 @@ impl Sweep {
         self.database < Some(KeyspaceId(DATABASES))
     }
 
-    /// The next few keys of a scope that pass a filter. The streams of feeds are local.
+    /// The next keys of a scope that pass a filter, among about so many entries. The streams of
+    /// feeds are local.
     pub(super) async fn next(
-        &mut self,
-        store: &Store,
-        scope: &Scope,
-        filter: &KeyFilter<'_>,
-    ) -> Result<Vec<Name>> {
-        self.next_among(SWEPT_ENTRIES, store, scope, filter).await
-    }
-
-    /// Like [`next`](Self::next), among about so many entries.
-    pub(super) async fn next_among(
         &mut self,
         entries: usize,
         store: &Store,

@@ -21,6 +21,7 @@ pub(super) type Name = (KeyspaceId, Bytes);
 /// A key whose deadline or kind may be out of date, and an element whose value is.
 pub(super) type Refresh = (Name, Option<Element>);
 
+#[derive(Default)]
 pub(super) struct Queue {
     epochs: BTreeMap<Epoch, Waiting>,
     bytes: usize,
@@ -39,13 +40,7 @@ struct Waiting {
 impl Queue {
     /// A queue that knows nothing of the stored shadows.
     pub(super) fn new() -> Self {
-        Self {
-            epochs: BTreeMap::new(),
-            bytes: 0,
-            needs_sweep: true,
-            refreshes: BTreeSet::new(),
-            refresh_bytes: 0,
-        }
+        Self { needs_sweep: true, ..Self::default() }
     }
 
     /// Adds a key that is due once `epoch` is settled.

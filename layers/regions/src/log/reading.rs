@@ -95,10 +95,7 @@ async fn read_commit(
 
 pub(super) async fn recover(store: &Store) -> Result<Window> {
     let mut window = Window::default();
-    let Some((_, [mut start, packed])) = read_entry(store, BOUNDS_KEY).await? else {
-        recover_loose(store, &mut window).await?;
-        return Ok(window);
-    };
+    let (_, [mut start, packed]) = read_entry(store, BOUNDS_KEY).await?.unwrap_or_default();
     while start < packed {
         let entry = read_entry(store, &entry_key(start, Place::Segment)).await?;
         let entry = entry.filter(|(_, [end, _])| (start + 1..=packed).contains(end));
