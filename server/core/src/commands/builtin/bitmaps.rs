@@ -12,7 +12,7 @@ use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("bitmap", Categories::BITMAP);
+    let mut group = commands.group("bitmap", Categories::BITMAP).since("2.6.0");
     group
         .command("bitcount", AtLeast(2), bit_count)
         .flags(Flags::READONLY)
@@ -20,7 +20,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Counts the bits that are 1 in a string, or in a part of it.")
         .arguments("key:key [range{start:integer end:integer [unit(byte=BYTE|bit=BIT)@7.0.0]}]")
         .complexity("O(N)")
-        .since("2.6.0")
         .changed("7.0.0", "`BYTE` and `BIT` choose the unit of the range.");
     group
         .command("bitfield", AtLeast(2), bit_field)
@@ -57,8 +56,7 @@ pub(super) fn declare(commands: &mut Commands) {
             "operation(and=AND|or=OR|xor=XOR|not=NOT|diff=DIFF@8.2.0|diff1=DIFF1@8.2.0|\
                  andor=ANDOR@8.2.0|one=ONE@8.2.0) destkey:key key:key#1...",
         )
-        .complexity("O(N)")
-        .since("2.6.0");
+        .complexity("O(N)");
     group
         .command("bitpos", AtLeast(3), bit_pos)
         .flags(Flags::READONLY)

@@ -15,12 +15,11 @@ use crate::configuration::settings::unsupported::Weight;
 use crate::configuration::settings::{Added, Audience, Refused, Row, row, rows, unsupported};
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("server", Categories::empty());
+    let mut group = commands.group("server", Categories::empty()).since("2.0.0");
     group
         .scoped(Scope::Tenant)
         .container("config")
-        .summary("Reads and changes the parameters of the server.")
-        .since("2.0.0");
+        .summary("Reads and changes the parameters of the server.");
     group
         .scoped(Scope::Tenant)
         .immediate("config|get", AtLeast(3), get)
@@ -28,7 +27,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Shows the parameters that match a pattern, with their values.")
         .arguments("parameter:string...")
         .complexity("O(N) when N is the number of configuration parameters provided")
-        .since("2.0.0")
         .changed("7.0.0", "Takes several patterns.");
     group.scoped(Scope::Tenant).help("config|help").since("5.0.0");
     group
@@ -37,8 +35,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .summary("Sets the counters that INFO shows back to zero.")
-        .complexity("O(1)")
-        .since("2.0.0");
+        .complexity("O(1)");
     group
         .scoped(Scope::Server)
         .command("config|rewrite", Exactly(2), async |cx| rewrite_with(cx, Added::NotDefault).await)
@@ -56,7 +53,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Changes parameters while the server runs.")
         .arguments("data{parameter:string value:string}...")
         .complexity("O(N) when N is the number of configuration parameters provided")
-        .since("2.0.0")
         .changed("7.0.0", "Takes several parameters.");
 }
 

@@ -30,7 +30,7 @@ pub(super) fn declare(commands: &mut Commands) {
         | Flags::FAST
         | Flags::NO_AUTH
         | Flags::ALLOW_BUSY;
-    let mut group = commands.group("connection", Categories::CONNECTION);
+    let mut group = commands.group("connection", Categories::CONNECTION).since("1.0.0");
     group
         .immediate("auth", AtLeast(2), auth)
         .flags(at_any_time)
@@ -38,7 +38,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Logs a client in with a password.")
         .arguments("[username:string@6.0.0] password:string")
         .complexity("O(N) where N is the number of passwords defined for the user")
-        .since("1.0.0")
         .changed("6.0.0", "Takes a user name before the password.");
     group
         .treated(Treatment::REPEATABLE)
@@ -46,8 +45,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .flags(Flags::LOADING | Flags::STALE | Flags::FAST)
         .summary("Sends a message back.")
         .arguments("message:string")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .immediate("hello", AtLeast(1), hello)
         .flags(at_any_time)
@@ -69,15 +67,13 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .summary("Checks that the server answers.")
         .arguments("[message:string]")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .treated(Treatment::NOT_QUEUED | Treatment::WHILE_SUBSCRIBED)
         .immediate("quit", AtLeast(1), quit)
         .flags(at_any_time)
         .summary("Ends the connection after the replies under way.")
         .complexity("O(1)")
-        .since("1.0.0")
         .replaced("7.2.0", "closing the connection");
     group
         .treated(Treatment::NOT_QUEUED | Treatment::WHILE_SUBSCRIBED)

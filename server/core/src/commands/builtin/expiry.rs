@@ -12,7 +12,7 @@ use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("generic", Categories::KEYSPACE);
+    let mut group = commands.group("generic", Categories::KEYSPACE).since("2.6.0");
     group
         .command("expire", AtLeast(3), async |cx| set_expiry(cx, Unit::Seconds).await)
         .flags(Flags::WRITE | Flags::FAST)
@@ -54,7 +54,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Lets a key expire after a number of milliseconds.")
         .arguments("key:key milliseconds:integer [condition(nx=NX|xx=XX|gt=GT|lt=LT)@7.0.0]")
         .complexity("O(1)")
-        .since("2.6.0")
         .changed("7.0.0", "`NX`, `XX`, `GT` and `LT` make it conditional.");
     group
         .command("pexpireat", AtLeast(3), async |cx| set_expiry(cx, Unit::UnixMillis).await)
@@ -66,7 +65,6 @@ pub(super) fn declare(commands: &mut Commands) {
                  lt=LT)@7.0.0]",
         )
         .complexity("O(1)")
-        .since("2.6.0")
         .changed("7.0.0", "`NX`, `XX`, `GT` and `LT` make it conditional.");
     group
         .command("pexpiretime", Exactly(2), pexpire_time)
@@ -84,7 +82,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Tells how many milliseconds a key has left.")
         .arguments("key:key")
         .complexity("O(1)")
-        .since("2.6.0")
         .changed("2.8.0", "Answers -2 for a missing key.");
     group
         .command("ttl", Exactly(2), ttl)

@@ -10,7 +10,7 @@ use crate::commands::declaring::Commands;
 use crate::commands::entry::Treatment;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("generic", Categories::KEYSPACE);
+    let mut group = commands.group("generic", Categories::KEYSPACE).since("1.0.0");
     group
         .command("del", AtLeast(2), del)
         .flags(Flags::WRITE)
@@ -18,8 +18,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .summary("Removes keys.")
         .arguments("key:key...")
-        .complexity("O(N) where N is the number of keys that will be removed.")
-        .since("1.0.0");
+        .complexity("O(N) where N is the number of keys that will be removed.");
     group
         .command("exists", AtLeast(2), exists)
         .flags(Flags::READONLY | Flags::FAST)
@@ -28,7 +27,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Counts how many of the given keys are there.")
         .arguments("key:key...")
         .complexity("O(N) where N is the number of keys to check.")
-        .since("1.0.0")
         .changed("3.0.3", "Takes several keys.");
     group
         .command("type", Exactly(2), key_type)
@@ -36,8 +34,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RO))
         .summary("Tells what kind of value a key holds.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .command("unlink", AtLeast(2), del)
         .flags(Flags::WRITE | Flags::FAST)
@@ -65,8 +62,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RW | Access::ACCESS | Access::UPDATE))
         .summary("Takes a key out of this database and puts it into another.")
         .arguments("key:key db:integer")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .treated(Treatment::RENAMES)
         .command("rename", Exactly(3), rename)
@@ -75,8 +71,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(2, Access::WRITTEN))
         .summary("Gives a key another name, replacing a key that had it.")
         .arguments("key:key newkey:key#1")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .treated(Treatment::RENAMES)
         .command("renamenx", Exactly(3), rename_nx)
@@ -86,7 +81,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Gives a key another name, unless a key has it already.")
         .arguments("key:key newkey:key#1")
         .complexity("O(1)")
-        .since("1.0.0")
         .changed("3.2.0", "Both names may be the same.");
     group
         .command("touch", AtLeast(2), touch)

@@ -10,7 +10,7 @@ use crate::commands::declaring::Commands;
 const DRAWS_MAX: usize = 100;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("generic", Categories::KEYSPACE);
+    let mut group = commands.group("generic", Categories::KEYSPACE).since("1.0.0");
     group
         .command("keys", Exactly(2), keys)
         .flags(Flags::READONLY)
@@ -21,15 +21,13 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity(
             "O(N) with N being the number of keys in the database, under the assumption \
                  that the key names in the database and the given pattern have limited length.",
-        )
-        .since("1.0.0");
+        );
     group
         .command("randomkey", Exactly(1), random_key)
         .flags(Flags::READONLY)
         .tips(&["request_policy:all_shards", "response_policy:special", "nondeterministic_output"])
         .summary("Picks a key by chance.")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
 }
 
 async fn keys(cx: &mut Context<'_>) -> Outcome {

@@ -16,7 +16,7 @@ const ENDS: [&str; 2] = ["left", "right"];
 const A_LIST: Awaited = Awaited::Type(Type::List);
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("list", Categories::LIST);
+    let mut group = commands.group("list", Categories::LIST).since("1.0.0");
     group
         .command("blmove", Exactly(6), blocking_move)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::BLOCKING)
@@ -72,8 +72,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::READ))
         .summary("Reads the element at an index.")
         .arguments("key:key index:integer")
-        .complexity("O(log L) in a list of L")
-        .since("1.0.0");
+        .complexity("O(log L) in a list of L");
     group
         .command("linsert", Exactly(5), insert)
         .flags(Flags::WRITE | Flags::DENYOOM)
@@ -88,8 +87,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RO))
         .summary("Counts the elements of a list.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .command("lmove", Exactly(5), move_element)
         .flags(Flags::WRITE | Flags::DENYOOM)
@@ -117,8 +115,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::TAKEN))
         .summary("Takes elements from the front of a list.")
         .arguments("key:key [count:integer@6.2.0]")
-        .complexity("O(N) for N elements")
-        .since("1.0.0");
+        .complexity("O(N) for N elements");
     group
         .command("lpos", AtLeast(3), position)
         .flags(Flags::READONLY)
@@ -137,8 +134,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RW | Access::INSERT))
         .summary("Adds elements at the front of a list.")
         .arguments("key:key element:string...")
-        .complexity("O(N) for N elements")
-        .since("1.0.0");
+        .complexity("O(N) for N elements");
     group
         .treated(Treatment::COMBINES)
         .command("lpushx", AtLeast(3), async |cx| push_if_present(cx, Front).await)
@@ -154,16 +150,14 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::READ))
         .summary("Reads the elements between two indexes.")
         .arguments("key:key start:integer stop:integer")
-        .complexity("O(log L + N) for N elements of L")
-        .since("1.0.0");
+        .complexity("O(log L + N) for N elements of L");
     group
         .command("lrem", Exactly(4), remove)
         .flags(Flags::WRITE)
         .keys(Keys::at(1, Access::RW | Access::DELETE))
         .summary("Removes occurrences of an element.")
         .arguments("key:key count:integer element:string")
-        .complexity("O(N) for N elements compared")
-        .since("1.0.0");
+        .complexity("O(N) for N elements compared");
     group
         .treated(Treatment::COMBINES)
         .command("lset", Exactly(4), set)
@@ -171,8 +165,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Replaces the element at an index.")
         .arguments("key:key index:integer element:string")
-        .complexity("O(log L) in a list of L")
-        .since("1.0.0");
+        .complexity("O(log L) in a list of L");
     group
         .treated(Treatment::COMBINES)
         .command("ltrim", Exactly(4), trim)
@@ -180,8 +173,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RW | Access::DELETE))
         .summary("Keeps only the elements between two indexes.")
         .arguments("key:key start:integer stop:integer")
-        .complexity("O(N) for N elements removed")
-        .since("1.0.0");
+        .complexity("O(N) for N elements removed");
     group
         .treated(Treatment::COMBINES)
         .command("rpop", AtLeast(2), async |cx| pop(cx, Back).await)
@@ -189,8 +181,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::TAKEN))
         .summary("Takes elements from the back of a list.")
         .arguments("key:key [count:integer@6.2.0]")
-        .complexity("O(N) for N elements")
-        .since("1.0.0");
+        .complexity("O(N) for N elements");
     group
         .command("rpoplpush", Exactly(3), move_element)
         .flags(Flags::WRITE | Flags::DENYOOM)
@@ -208,8 +199,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RW | Access::INSERT))
         .summary("Adds elements at the back of a list.")
         .arguments("key:key element:string...")
-        .complexity("O(N) for N elements")
-        .since("1.0.0");
+        .complexity("O(N) for N elements");
     group
         .treated(Treatment::COMBINES)
         .command("rpushx", AtLeast(3), async |cx| push_if_present(cx, Back).await)

@@ -11,12 +11,8 @@ use crate::commands::registry::{ListedModule, Registry};
 use crate::commands::tenancy::Scope;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("server", Categories::empty());
-    group
-        .scoped(Scope::Tenant)
-        .container("module")
-        .summary("Manages extensions of the server.")
-        .since("4.0.0");
+    let mut group = commands.group("server", Categories::empty()).since("4.0.0");
+    group.scoped(Scope::Tenant).container("module").summary("Manages extensions of the server.");
     group.scoped(Scope::Tenant).help("module|help").since("5.0.0");
     group
         .scoped(Scope::Tenant)
@@ -24,16 +20,14 @@ pub(super) fn declare(commands: &mut Commands) {
         .flags(Flags::ADMIN | Flags::NOSCRIPT)
         .tips(&["nondeterministic_output_order"])
         .summary("Names the modules that are loaded.")
-        .complexity("O(N) where N is the number of loaded modules.")
-        .since("4.0.0");
+        .complexity("O(N) where N is the number of loaded modules.");
     group
         .scoped(Scope::Server)
         .immediate("module|load", AtLeast(3), load)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_ASYNC_LOADING)
         .summary("Loads a module from a file.")
         .arguments("path:string [arg:string...]")
-        .complexity("O(1)")
-        .since("4.0.0");
+        .complexity("O(1)");
     group
         .scoped(Scope::Server)
         .immediate("module|loadex", AtLeast(3), load)
@@ -47,8 +41,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_ASYNC_LOADING)
         .summary("Removes a module.")
         .arguments("name:string")
-        .complexity("O(1)")
-        .since("4.0.0");
+        .complexity("O(1)");
 }
 
 fn list(cx: &mut Context<'_>) -> Outcome {

@@ -15,7 +15,7 @@ pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("generic", Categories::empty());
     group.container("object").summary("Shows how the server keeps a value.").since("2.2.3");
 
-    let mut group = commands.group("generic", Categories::KEYSPACE);
+    let mut group = commands.group("generic", Categories::KEYSPACE).since("2.2.3");
     group
         .command("object|encoding", Exactly(3), encoding)
         .flags(Flags::READONLY)
@@ -23,8 +23,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output"])
         .summary("Names the format a value is stored in.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("2.2.3");
+        .complexity("O(1)");
     group
         .command("object|freq", Exactly(3), freq)
         .flags(Flags::READONLY)
@@ -42,8 +41,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output"])
         .summary("Tells how many seconds ago a key was last used.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("2.2.3");
+        .complexity("O(1)");
     group
         .command("object|refcount", Exactly(3), ref_count)
         .flags(Flags::READONLY)
@@ -51,8 +49,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output"])
         .summary("Tells how many references a value has.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("2.2.3");
+        .complexity("O(1)");
 }
 
 const COUNTS_FREQUENCIES: Refusal = Refusal::text(

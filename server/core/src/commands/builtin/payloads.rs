@@ -9,7 +9,7 @@ use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("generic", Categories::KEYSPACE);
+    let mut group = commands.group("generic", Categories::KEYSPACE).since("2.6.0");
     group
         .command("dump", Exactly(2), dump)
         .flags(Flags::READONLY)
@@ -22,8 +22,7 @@ pub(super) fn declare(commands: &mut Commands) {
                  number of Redis objects composing the value and M their average size. For \
                  small string values the time complexity is thus O(1)+O(1*M) where M is small, \
                  so simply O(1).",
-        )
-        .since("2.6.0");
+        );
     group
         .command("restore", AtLeast(4), restore)
         .flags(Flags::WRITE | Flags::DENYOOM)
@@ -42,7 +41,6 @@ pub(super) fn declare(commands: &mut Commands) {
                  where M is small, so simply O(1). However for sorted set values the complexity \
                  is O(N*M*log(N)) because inserting values into sorted sets is O(log(N)).",
         )
-        .since("2.6.0")
         .changed("3.0.0", "`REPLACE` allows the key to exist.")
         .changed("5.0.0", "`ABSTTL` takes the expiry as a point in time.")
         .changed("5.0.0", "`IDLETIME` and `FREQ` set how the key was used.");

@@ -25,15 +25,14 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("2.8.0");
     group.help("pubsub|help").since("6.2.0");
 
-    let mut group = commands.group("pubsub", Categories::PUBSUB);
+    let mut group = commands.group("pubsub", Categories::PUBSUB).since("2.0.0");
     group
         .treated(Treatment::WHILE_SUBSCRIBED | Treatment::SUBSCRIBES | Treatment::TAKES_PATTERNS)
         .immediate("psubscribe", AtLeast(2), psubscribe)
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Subscribes to every channel whose name matches a pattern.")
         .arguments("pattern:pattern...")
-        .complexity("O(N) where N is the number of patterns to subscribe to.")
-        .since("2.0.0");
+        .complexity("O(N) where N is the number of patterns to subscribe to.");
     group
         .treated(Treatment::PUBLISHES)
         .immediate("publish", Exactly(3), |cx| publish_as(cx, Kind::Channel))
@@ -43,8 +42,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity(
             "O(N+M) where N is the number of clients subscribed to the receiving channel \
                  and M is the total number of subscribed patterns (by any client).",
-        )
-        .since("2.0.0");
+        );
     group
         .immediate("pubsub|channels", AtLeast(2), |cx| names(cx, Kind::Channel))
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
@@ -94,8 +92,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Ends subscriptions to patterns: those given, or all.")
         .arguments("[pattern:pattern...]")
-        .complexity("O(N) where N is the number of patterns to unsubscribe.")
-        .since("2.0.0");
+        .complexity("O(N) where N is the number of patterns to unsubscribe.");
     group
         .treated(Treatment::PUBLISHES)
         .immediate("spublish", Exactly(3), |cx| publish_as(cx, Kind::ShardChannel))
@@ -123,8 +120,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Subscribes to channels.")
         .arguments("channel:string...")
-        .complexity("O(N) where N is the number of channels to subscribe to.")
-        .since("2.0.0");
+        .complexity("O(N) where N is the number of channels to subscribe to.");
     group
         .treated(Treatment::WHILE_SUBSCRIBED)
         .immediate("sunsubscribe", AtLeast(1), sunsubscribe)
@@ -140,8 +136,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Ends subscriptions to channels: those given, or all.")
         .arguments("[channel:string...]")
-        .complexity("O(N) where N is the number of channels to unsubscribe.")
-        .since("2.0.0");
+        .complexity("O(N) where N is the number of channels to unsubscribe.");
 }
 
 /// The messages of a script wait for its commit, and so do later ones of the same EXEC.

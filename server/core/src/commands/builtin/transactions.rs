@@ -18,7 +18,7 @@ use crate::commands::transacting::Queue;
 use crate::commands::{invocation, tracked_reads};
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("transactions", Categories::TRANSACTION);
+    let mut group = commands.group("transactions", Categories::TRANSACTION).since("1.2.0");
     group
         .treated(Treatment::NOT_QUEUED)
         .immediate("discard", Exactly(1), discard)
@@ -31,15 +31,13 @@ pub(super) fn declare(commands: &mut Commands) {
         .command("exec", Exactly(1), exec)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE | Flags::SKIP_SLOWLOG)
         .summary("Runs the commands queued since MULTI, all in one go.")
-        .complexity("Depends on commands in the transaction")
-        .since("1.2.0");
+        .complexity("Depends on commands in the transaction");
     group
         .treated(Treatment::NOT_QUEUED)
         .immediate("multi", Exactly(1), multi)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE | Flags::FAST | Flags::ALLOW_BUSY)
         .summary("Begins a transaction: commands are queued until EXEC.")
-        .complexity("O(1)")
-        .since("1.2.0");
+        .complexity("O(1)");
     group
         .immediate("unwatch", Exactly(1), unwatch)
         .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE | Flags::FAST | Flags::ALLOW_BUSY)

@@ -13,20 +13,18 @@ use crate::commands::declaring::Commands;
 use crate::commands::entry::CommandEntry;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("server", Categories::CONNECTION);
+    let mut group = commands.group("server", Categories::CONNECTION).since("2.8.13");
     group
         .immediate("command", AtLeast(1), all)
         .flags(Flags::LOADING | Flags::STALE)
         .tips(&["nondeterministic_output_order"])
         .summary("Describes every command: arity, flags, keys.")
-        .complexity("O(N) where N is the total number of Redis commands")
-        .since("2.8.13");
+        .complexity("O(N) where N is the total number of Redis commands");
     group
         .immediate("command|count", Exactly(2), count)
         .flags(Flags::LOADING | Flags::STALE)
         .summary("Tells how many commands there are.")
-        .complexity("O(1)")
-        .since("2.8.13");
+        .complexity("O(1)");
     group
         .immediate("command|docs", AtLeast(2), docs)
         .flags(Flags::LOADING | Flags::STALE)
@@ -40,8 +38,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .flags(Flags::LOADING | Flags::STALE)
         .summary("Picks the keys out of a complete command.")
         .arguments("command:string [arg:string...]")
-        .complexity("O(N) where N is the number of arguments to the command")
-        .since("2.8.13");
+        .complexity("O(N) where N is the number of arguments to the command");
     group
         .immediate("command|getkeysandflags", AtLeast(3), |cx| get_keys(cx, Shown::KeysAndAccess))
         .flags(Flags::LOADING | Flags::STALE)
@@ -57,7 +54,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Describes the commands that are named: arity, flags, keys.")
         .arguments("[command-name:string...]")
         .complexity("O(N) where N is the number of commands to look up")
-        .since("2.8.13")
         .changed("7.0.0", "Without arguments it describes all commands.");
     group
         .immediate("command|list", AtLeast(2), list)

@@ -26,7 +26,7 @@ pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("scripting", Categories::empty());
     group.container("script").summary("Manages Lua scripts.").since("2.6.0");
 
-    let mut group = commands.group("scripting", Categories::SCRIPTING);
+    let mut group = commands.group("scripting", Categories::SCRIPTING).since("2.6.0");
     group
         .running(ScriptSource::Text)
         .command("eval", AtLeast(3), eval)
@@ -34,8 +34,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::counted(2, Access::RW | Access::ACCESS | Access::UPDATE))
         .summary("Runs a Lua script.")
         .arguments("script:string numkeys:integer [key:key...] [arg:string...]")
-        .complexity("That of the Lua code and its commands.")
-        .since("2.6.0");
+        .complexity("That of the Lua code and its commands.");
     group
         .running(ScriptSource::Text)
         .command("eval_ro", AtLeast(3), eval)
@@ -52,8 +51,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::counted(2, Access::RW | Access::ACCESS | Access::UPDATE))
         .summary("Runs the Lua script with this digest.")
         .arguments("sha1:string numkeys:integer [key:key...] [arg:string...]")
-        .complexity("That of the Lua code and its commands.")
-        .since("2.6.0");
+        .complexity("That of the Lua code and its commands.");
     group
         .running(ScriptSource::Digest)
         .command("evalsha_ro", AtLeast(3), eval_sha)
@@ -94,8 +92,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["request_policy:all_shards", "response_policy:agg_logical_and"])
         .summary("Tells for each digest whether EVALSHA knows it.")
         .arguments("sha1:string...")
-        .complexity("O(N) for N digests")
-        .since("2.6.0");
+        .complexity("O(N) for N digests");
     group
         .immediate("script|show", Exactly(3), show)
         .flags(Flags::NOSCRIPT | Flags::STALE)
@@ -110,7 +107,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Forgets every script.")
         .arguments("[flush-type(async=ASYNC|sync=SYNC)@6.2.0]")
         .complexity("O(N) for N scripts")
-        .since("2.6.0")
         .changed("6.2.0", "Takes `ASYNC` and `SYNC`.");
     group.help("script|help").since("5.0.0");
     group
@@ -118,16 +114,14 @@ pub(super) fn declare(commands: &mut Commands) {
         .flags(Flags::NOSCRIPT | Flags::ALLOW_BUSY)
         .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
         .summary("Stops a running script that has not written yet.")
-        .complexity("O(1)")
-        .since("2.6.0");
+        .complexity("O(1)");
     group
         .command("script|load", Exactly(3), load)
         .flags(Flags::NOSCRIPT | Flags::STALE)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .summary("Compiles a script and keeps it for EVALSHA.")
         .arguments("script:string")
-        .complexity("O(N) for N bytes of the script")
-        .since("2.6.0");
+        .complexity("O(N) for N bytes of the script");
 }
 
 async fn eval(cx: &mut Context<'_>) -> Outcome {

@@ -20,7 +20,7 @@ const AGGREGATES: [(&str, Aggregate); 4] = [
 ];
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("sorted-set", Categories::SORTEDSET);
+    let mut group = commands.group("sorted-set", Categories::SORTEDSET).since("6.2.0");
     group
         .command("zdiff", AtLeast(3), async |cx| {
             run(cx, SetOperation::Difference, Output::List).await
@@ -29,8 +29,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::counted(1, Access::READ))
         .summary("Lists the members that only the first sorted set has.")
         .arguments("numkeys:integer key:key... [withscores=WITHSCORES]")
-        .complexity("O(K*N+N*log(N)) for K sets, of which the first has N members")
-        .since("6.2.0");
+        .complexity("O(K*N+N*log(N)) for K sets, of which the first has N members");
     group
         .command("zdiffstore", AtLeast(4), async |cx| {
             run(cx, SetOperation::Difference, Output::Store).await
@@ -40,8 +39,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::counted(2, Access::READ))
         .summary("Stores the members that only the first sorted set has.")
         .arguments("destination:key numkeys:integer key:key#1...")
-        .complexity("O(K*N+N*log(N)) for K sets, of which the first has N members")
-        .since("6.2.0");
+        .complexity("O(K*N+N*log(N)) for K sets, of which the first has N members");
     group
         .command("zinter", AtLeast(3), async |cx| {
             run(cx, SetOperation::Intersection, Output::List).await
@@ -53,8 +51,7 @@ pub(super) fn declare(commands: &mut Commands) {
             "numkeys:integer key:key... [weight:integer=WEIGHTS...] \
                  [aggregate=AGGREGATE(sum=SUM|min=MIN|max=MAX|count=COUNT@8.8.0)] [withscores=WITHSCORES]",
         )
-        .complexity("O(K*N+N*log(N)) for K sets, of which the smallest has N members")
-        .since("6.2.0");
+        .complexity("O(K*N+N*log(N)) for K sets, of which the smallest has N members");
     group
         .command("zintercard", AtLeast(3), async |cx| {
             run(cx, SetOperation::Intersection, Output::Count).await
@@ -88,8 +85,7 @@ pub(super) fn declare(commands: &mut Commands) {
             "numkeys:integer key:key... [weight:integer=WEIGHTS...] \
                  [aggregate=AGGREGATE(sum=SUM|min=MIN|max=MAX|count=COUNT@8.8.0)] [withscores=WITHSCORES]",
         )
-        .complexity("O(N*log(N)) for N members in all sets")
-        .since("6.2.0");
+        .complexity("O(N*log(N)) for N members in all sets");
     group
         .command("zunionstore", AtLeast(4), async |cx| {
             run(cx, SetOperation::Union, Output::Store).await

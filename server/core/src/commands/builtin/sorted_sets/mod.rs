@@ -21,7 +21,7 @@ pub(super) fn declare(commands: &mut Commands) {
     combine::declare(commands);
     pops::declare(commands);
     ranges::declare(commands);
-    let mut group = commands.group("sorted-set", Categories::SORTEDSET);
+    let mut group = commands.group("sorted-set", Categories::SORTEDSET).since("1.2.0");
     group
         .treated(Treatment::COMBINES)
         .command("zadd", AtLeast(4), async |cx| add(cx, Scores::Set).await)
@@ -32,16 +32,14 @@ pub(super) fn declare(commands: &mut Commands) {
             "key:key [condition(nx=NX|xx=XX)@3.0.2] [comparison(gt=GT|lt=LT)@6.2.0] \
                  [change=CH@3.0.2] [increment=INCR@3.0.2] data{score:double member:string}...",
         )
-        .complexity("O(M*log(N)) for M of N members")
-        .since("1.2.0");
+        .complexity("O(M*log(N)) for M of N members");
     group
         .command("zcard", Exactly(2), len)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::RO))
         .summary("Counts the members of a sorted set.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("1.2.0");
+        .complexity("O(1)");
     group
         .treated(Treatment::COMBINES)
         .command("zincrby", Exactly(4), async |cx| add(cx, Scores::Increment).await)
@@ -49,8 +47,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RW | Access::ACCESS | Access::UPDATE))
         .summary("Adds a number to the score of a member.")
         .arguments("key:key increment:integer member:string")
-        .complexity("O(log(N)) for a set of N members")
-        .since("1.2.0");
+        .complexity("O(log(N)) for a set of N members");
     group
         .command("zmscore", AtLeast(3), scores)
         .flags(Flags::READONLY | Flags::FAST)
@@ -83,8 +80,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RW | Access::DELETE))
         .summary("Takes members out of a sorted set.")
         .arguments("key:key member:string...")
-        .complexity("O(M*log(N)) for M of N members")
-        .since("1.2.0");
+        .complexity("O(M*log(N)) for M of N members");
     group
         .command("zrevrank", AtLeast(3), async |cx| rank(cx, End::Back).await)
         .flags(Flags::READONLY | Flags::FAST)
@@ -111,8 +107,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::READ))
         .summary("Reads the score of a member.")
         .arguments("key:key member:string")
-        .complexity("O(1)")
-        .since("1.2.0");
+        .complexity("O(1)");
 }
 
 /// What ZADD does with the scores that it is given.

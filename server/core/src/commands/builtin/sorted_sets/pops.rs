@@ -14,7 +14,7 @@ const ENDS: [&str; 2] = ["min", "max"];
 const A_SORTED_SET: Awaited = Awaited::Type(Type::SortedSet);
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("sorted-set", Categories::SORTEDSET);
+    let mut group = commands.group("sorted-set", Categories::SORTEDSET).since("5.0.0");
     group
         .command("bzmpop", AtLeast(5), blocking_multi_pop)
         .flags(Flags::WRITE | Flags::BLOCKING)
@@ -32,16 +32,14 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::all_but_last(1, Access::TAKEN))
         .summary("Takes the member with the highest score, or waits for one.")
         .arguments("key:key... timeout:double")
-        .complexity("O(log(N)) for a set of N members")
-        .since("5.0.0");
+        .complexity("O(log(N)) for a set of N members");
     group
         .command("bzpopmin", AtLeast(3), async |cx| blocking_pop(cx, End::Front).await)
         .flags(Flags::WRITE | Flags::BLOCKING | Flags::FAST)
         .keys(Keys::all_but_last(1, Access::TAKEN))
         .summary("Takes the member with the lowest score, or waits for one.")
         .arguments("key:key... timeout:double")
-        .complexity("O(log(N)) for a set of N members")
-        .since("5.0.0");
+        .complexity("O(log(N)) for a set of N members");
     group
         .command("zmpop", AtLeast(4), multi_pop)
         .flags(Flags::WRITE)
@@ -57,8 +55,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::TAKEN))
         .summary("Takes the members with the highest scores.")
         .arguments("key:key [count:integer]")
-        .complexity("O(M*log(N)) for M of N members")
-        .since("5.0.0");
+        .complexity("O(M*log(N)) for M of N members");
     group
         .treated(Treatment::COMBINES)
         .command("zpopmin", AtLeast(2), async |cx| pop(cx, End::Front).await)
@@ -66,8 +63,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::TAKEN))
         .summary("Takes the members with the lowest scores.")
         .arguments("key:key [count:integer]")
-        .complexity("O(M*log(N)) for M of N members")
-        .since("5.0.0");
+        .complexity("O(M*log(N)) for M of N members");
 }
 
 async fn pop(cx: &mut Context<'_>, end: End) -> Outcome {

@@ -20,7 +20,7 @@ const SCORES_OF_MEMBERS: Refusal =
     Refusal::text("ERR syntax error, WITHSCORES not supported in combination with BYLEX");
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("sorted-set", Categories::SORTEDSET);
+    let mut group = commands.group("sorted-set", Categories::SORTEDSET).since("2.8.9");
     group
         .command("zcount", Exactly(4), async |cx| count(cx, By::Score).await)
         .flags(Flags::READONLY | Flags::FAST)
@@ -35,8 +35,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::READ))
         .summary("Counts the members between two names.")
         .arguments("key:key min:string max:string")
-        .complexity("O(log(N)) for a set of N members")
-        .since("2.8.9");
+        .complexity("O(log(N)) for a set of N members");
     group
         .command("zrange", AtLeast(4), async |cx| list(cx, Form::General).await)
         .flags(Flags::READONLY)
@@ -58,7 +57,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Lists the members between two names, lowest first.")
         .arguments("key:key min:string max:string [limit=LIMIT{offset:integer count:integer}]")
         .complexity("O(log(N)+M) for M of N members")
-        .since("2.8.9")
         .replaced("6.2.0", "`ZRANGE`");
     group
         .command("zrangebyscore", AtLeast(4), async |cx| {
@@ -93,8 +91,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::RW | Access::DELETE))
         .summary("Deletes the members between two names.")
         .arguments("key:key min:string max:string")
-        .complexity("O(log(N)+M) for M of N members")
-        .since("2.8.9");
+        .complexity("O(log(N)+M) for M of N members");
     group
         .treated(Treatment::COMBINES)
         .command("zremrangebyrank", Exactly(4), async |cx| remove(cx, By::Rank).await)
@@ -133,7 +130,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Lists the members between two names, highest first.")
         .arguments("key:key max:string min:string [limit=LIMIT{offset:integer count:integer}]")
         .complexity("O(log(N)+M) for M of N members")
-        .since("2.8.9")
         .replaced("6.2.0", "`ZRANGE`");
     group
         .command("zrevrangebyscore", AtLeast(4), async |cx| {

@@ -19,7 +19,7 @@ use crate::commands::entry::Treatment;
 const AUTO_CLAIM_COUNT_MAX: usize = usize::MAX / 32;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("stream", Categories::STREAM);
+    let mut group = commands.group("stream", Categories::STREAM).since("5.0.0");
     group
         .treated(Treatment::COMBINES)
         .command("xack", AtLeast(4), acknowledge)
@@ -27,8 +27,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Marks pending entries of a group as processed.")
         .arguments("key:key group:string id:string...")
-        .complexity("O(log N) for each id")
-        .since("5.0.0");
+        .complexity("O(log N) for each id");
     group
         .command("xautoclaim", AtLeast(6), auto_claim)
         .flags(Flags::WRITE | Flags::FAST)
@@ -52,8 +51,7 @@ pub(super) fn declare(commands: &mut Commands) {
                  [ms:integer=IDLE] [unix-time-milliseconds:unix-time=TIME] \
                  [count:integer=RETRYCOUNT] [force=FORCE] [justid=JUSTID] [lastid:string=LASTID]",
         )
-        .complexity("O(log N) for each id")
-        .since("5.0.0");
+        .complexity("O(log N) for each id");
     group
         .command("xpending", AtLeast(3), list)
         .flags(Flags::READONLY)
@@ -64,8 +62,7 @@ pub(super) fn declare(commands: &mut Commands) {
             "key:key group:string [filters{[min-idle-time:integer=IDLE@6.2.0] start:string \
                  end:string count:integer [consumer:string]}]",
         )
-        .complexity("O(log N) for each consumer or pending entry that is looked at")
-        .since("5.0.0");
+        .complexity("O(log N) for each consumer or pending entry that is looked at");
 }
 
 async fn acknowledge(cx: &mut Context<'_>) -> Outcome {

@@ -24,7 +24,7 @@ const MISPLACED_ARROW: Refusal = Refusal::text(
 );
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("stream", Categories::STREAM);
+    let mut group = commands.group("stream", Categories::STREAM).since("5.0.0");
     group
         .command("xread", AtLeast(4), plain)
         .flags(Flags::READONLY | Flags::BLOCKING)
@@ -35,7 +35,6 @@ pub(super) fn declare(commands: &mut Commands) {
                  id:string...}",
         )
         .complexity("O(log N + M) for M returned entries")
-        .since("5.0.0")
         .changed("7.4.0", "The id `+` reads the last entry.");
     group
         .command("xreadgroup", AtLeast(7), in_group)
@@ -48,8 +47,7 @@ pub(super) fn declare(commands: &mut Commands) {
                  [milliseconds:integer=BLOCK] [min-idle-time:integer=CLAIM@8.4.0] [noack=NOACK] \
                  streams=STREAMS{key:key... id:string...}",
         )
-        .complexity("O(log N) for each returned entry")
-        .since("5.0.0");
+        .complexity("O(log N) for each returned entry");
 }
 
 /// The keys of XREADGROUP. Its group or its consumer may be called STREAMS.

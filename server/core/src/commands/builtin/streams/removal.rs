@@ -11,7 +11,7 @@ use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("stream", Categories::STREAM);
+    let mut group = commands.group("stream", Categories::STREAM).since("8.2.0");
     group
         .command("xackdel", AtLeast(6), acknowledge_and_remove)
         .flags(Flags::WRITE | Flags::FAST)
@@ -21,8 +21,7 @@ pub(super) fn declare(commands: &mut Commands) {
             "key:key group:string [condition(keepref=KEEPREF|delref=DELREF|acked=ACKED)] \
                  ids=IDS{numids:integer id:string...}",
         )
-        .complexity("O(log N) for each id; with `DELREF` or `ACKED`, for each group too")
-        .since("8.2.0");
+        .complexity("O(log N) for each id; with `DELREF` or `ACKED`, for each group too");
     group
         .command("xdelex", AtLeast(5), remove)
         .flags(Flags::WRITE | Flags::FAST)
@@ -32,8 +31,7 @@ pub(super) fn declare(commands: &mut Commands) {
             "key:key [condition(keepref=KEEPREF|delref=DELREF|acked=ACKED)] \
                  ids=IDS{numids:integer id:string...}",
         )
-        .complexity("O(log N) for each id; with `DELREF` or `ACKED`, for each group too")
-        .since("8.2.0");
+        .complexity("O(log N) for each id; with `DELREF` or `ACKED`, for each group too");
 }
 
 async fn remove(cx: &mut Context<'_>) -> Outcome {

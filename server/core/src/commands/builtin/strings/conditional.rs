@@ -12,7 +12,7 @@ use crate::commands::declaring::Commands;
 const INVALID_COUNT: &str = "ERR invalid numkeys value";
 
 pub(super) fn declare(commands: &mut Commands) {
-    let mut group = commands.group("string", Categories::STRING);
+    let mut group = commands.group("string", Categories::STRING).since("8.4.0");
     group
         .command("delex", AtLeast(2), delete_ex)
         .flags(Flags::WRITE | Flags::FAST)
@@ -22,8 +22,7 @@ pub(super) fn declare(commands: &mut Commands) {
             "key:key [condition(ifeq-value:string=IFEQ|ifne-value:string=IFNE|\
                  ifdeq-digest:string=IFDEQ|ifdne-digest:string=IFDNE)]",
         )
-        .complexity("O(N) for a string of N bytes")
-        .since("8.4.0");
+        .complexity("O(N) for a string of N bytes");
     group
         .command("delifeq", Exactly(3), delete_if_equal)
         .flags(Flags::WRITE | Flags::FAST)
@@ -38,8 +37,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::READ))
         .summary("Tells the hash of a string, for `IFDEQ` and `IFDNE`.")
         .arguments("key:key")
-        .complexity("O(N) for a string of N bytes")
-        .since("8.4.0");
+        .complexity("O(N) for a string of N bytes");
     group
         .command("msetex", AtLeast(4), set_many)
         .flags(Flags::WRITE | Flags::DENYOOM)
@@ -52,8 +50,7 @@ pub(super) fn declare(commands: &mut Commands) {
                  unix-time-seconds:unix-time=EXAT|unix-time-milliseconds:unix-time=PXAT|\
                  keepttl=KEEPTTL)]",
         )
-        .complexity("O(N) for N keys")
-        .since("8.4.0");
+        .complexity("O(N) for N keys");
 }
 
 async fn set_many(cx: &mut Context<'_>) -> Outcome {

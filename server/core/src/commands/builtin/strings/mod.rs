@@ -23,7 +23,7 @@ use crate::commands::scratch::Scratch;
 
 pub(super) fn declare(commands: &mut Commands) {
     conditional::declare(commands);
-    let mut group = commands.group("string", Categories::STRING);
+    let mut group = commands.group("string", Categories::STRING).since("1.0.0");
     group
         .command("append", Exactly(3), append)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
@@ -39,8 +39,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(1, Access::READ))
         .summary("Reads the string in a key.")
         .arguments("key:key")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
     group
         .command("getdel", Exactly(2), get_del)
         .flags(Flags::WRITE | Flags::FAST)
@@ -79,7 +78,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Stores a string in a key and answers with the one it replaced.")
         .arguments("key:key value:string")
         .complexity("O(1)")
-        .since("1.0.0")
         .replaced("6.2.0", "`SET` with `GET`");
     group
         .command("mget", AtLeast(2), mget)
@@ -88,8 +86,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["request_policy:multi_shard"])
         .summary("Reads the strings in several keys at once.")
         .arguments("key:key...")
-        .complexity("O(N) where N is the number of keys to retrieve.")
-        .since("1.0.0");
+        .complexity("O(N) where N is the number of keys to retrieve.");
     group
         .putting(put_runs::count_in_mset)
         .command("mset", AtLeast(3), mset)
@@ -139,7 +136,6 @@ pub(super) fn declare(commands: &mut Commands) {
                  unix-time-milliseconds:unix-time=PXAT@6.2.0|keepttl=KEEPTTL@6.0.0)]",
         )
         .complexity("O(1)")
-        .since("1.0.0")
         .changed("2.6.12", "`EX` and `PX` set an expiry, `NX` and `XX` a condition.")
         .changed("6.0.0", "`KEEPTTL` leaves the expiry as it is.")
         .changed("6.2.0", "`GET` answers with the old string; `EXAT` and `PXAT` set an expiry.")
@@ -163,7 +159,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Stores a string in a key, unless the key exists.")
         .arguments("key:key value:string")
         .complexity("O(1)")
-        .since("1.0.0")
         .replaced("2.6.12", "`SET` with `NX`");
     group
         .command("setrange", Exactly(4), set_range)
@@ -197,7 +192,6 @@ pub(super) fn declare(commands: &mut Commands) {
                  from an existing string is very cheap, it can be considered O(1) for small \
                  strings.",
         )
-        .since("1.0.0")
         .replaced("2.0.0", "`GETRANGE`");
 }
 
