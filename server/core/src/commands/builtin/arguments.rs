@@ -65,12 +65,14 @@ impl<'c> Context<'c> {
     }
 
     /// Argument `index` as one of two words, for the front and the back.
-    pub fn end(&self, index: usize, [front, back]: [&str; 2]) -> Result<End, Refusal> {
-        match (self.args.is(index, front), self.args.is(index, back)) {
-            (true, _) => Ok(End::Front),
-            (_, true) => Ok(End::Back),
-            _ => Err(Refusal::SYNTAX),
-        }
+    pub fn end(&self, index: usize, words: [&str; 2]) -> Result<End, Refusal> {
+        Ok(if self.is_first_of(index, words)? { End::Front } else { End::Back })
+    }
+
+    /// Whether argument `index`, which must be one of two words, is the first.
+    pub(super) fn is_first_of(&self, index: usize, words: [&str; 2]) -> Result<bool, Refusal> {
+        let found = words.iter().position(|word| self.args.is(index, word));
+        Ok(found.ok_or(Refusal::SYNTAX)? == 0)
     }
 
     /// `numkeys key ... end [COUNT count]`, from argument `first` on.
@@ -93,4 +95,8 @@ impl<'c> Context<'c> {
 pub fn slot_at(cx: &Context<'_>, index: usize) -> Result<Slot, Refusal> {
     let slot = parse_integer(cx.args.at(index)).filter(|slot| (0..SLOTS as i64).contains(slot));
     slot.map(|slot| slot as Slot).ok_or(Refusal::text("ERR Invalid or out of range slot"))
+}
+
+pub(super) fn unlimited_if_zero(count: usize) -> usize {
+    if count == 0 { usize::MAX } else { count }
 }

@@ -57,37 +57,29 @@ pub(super) fn declare(commands: &mut Commands) {
 }
 
 /// `CONFIG GET pattern [pattern ...]`: each matching name once, with its value.
-fn get(cx: &mut Context<'_>) -> Outcome {
+fn get<'c>(cx: &mut Context<'c>) -> Outcome {
     let settings = &cx.services.settings;
     let mut found: Vec<(&[u8], Vec<u8>)> = Vec::new();
-    let is_new = |found: &[(&[u8], Vec<u8>)], name: &[u8]| {
-        found.iter().all(|(known, _)| !known.eq_ignore_ascii_case(name))
+    let mut add = |name: &'c [u8], value| {
+        if found.iter().all(|(known, _)| !known.eq_ignore_ascii_case(name)) {
+            found.push((name, value));
+        }
     };
     for pattern in cx.args.from(2) {
         let named = row(pattern).map(|row| settings.show(row));
-        let unsupported =
-            || unsupported::shown_value(pattern).map(|value| value.as_bytes().to_vec());
-        if let Some(value) = named.or_else(unsupported) {
+        if let Some(value) = named.or_else(|| unsupported::shown_value(pattern).map(Vec::from)) {
             // A parameter that is asked for by name is answered with the name as the client wrote
             // it.
-            if is_new(&found, pattern) {
-                found.push((pattern, value));
-            }
+            add(pattern, value);
             continue;
         }
         let pattern = pattern.to_ascii_lowercase();
-        let is_meant = |found: &[(&[u8], Vec<u8>)], name: &str| {
-            glob::matches(&pattern, name.as_bytes()) && is_new(found, name.as_bytes())
-        };
-        for (row, name) in rows().flat_map(|row| row.names().map(move |it| (row, it))) {
-            if is_meant(&found, name) {
-                found.push((name.as_bytes(), settings.show(row)));
-            }
+        let is_meant = |name: &&str| glob::matches(&pattern, name.as_bytes());
+        for row in rows() {
+            row.names().filter(is_meant).for_each(|name| add(name.as_bytes(), settings.show(row)));
         }
-        for (name, value) in unsupported::shown() {
-            if is_meant(&found, name) {
-                found.push((name.as_bytes(), value.as_bytes().to_vec()));
-            }
+        for (name, value) in unsupported::shown().filter(|(name, _)| is_meant(name)) {
+            add(name.as_bytes(), value.into());
         }
     }
     if cx.services.tenancy.is_some() {
@@ -159,13 +151,10 @@ fn changeable(cx: &Context<'_>, name: &[u8]) -> Result<&'static Row, Refusal> {
     let Some(row) = row(name) else {
         return Err(match unsupported::find(name) {
             Some(unsupported) => failed(&shown(name), unsupported.why),
-            None => Refusal::Text(
-                format!(
-                    "ERR Unknown option or number of arguments for CONFIG SET - '{}'",
-                    shown(name)
-                )
-                .into(),
-            ),
+            None => {
+                let why = "Unknown option or number of arguments for CONFIG SET";
+                Refusal::Text(format!("ERR {why} - '{}'", shown(name)).into())
+            }
         });
     };
     if !row.change.is_live() {

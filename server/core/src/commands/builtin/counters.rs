@@ -32,7 +32,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("key:key")
         .complexity("O(1)");
     group
-        .command("incrby", Exactly(3), incr_by)
+        .command("incrby", Exactly(3), async |cx| add(cx, cx.args.integer(2)?).await)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::ACCESS | Access::UPDATE))
         .summary("Adds a number to the integer in a key; a missing key counts as 0.")
@@ -46,11 +46,6 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("key:key increment:double")
         .complexity("O(1)")
         .since("2.6.0");
-}
-
-async fn incr_by(cx: &mut Context<'_>) -> Outcome {
-    let delta = cx.args.integer(2)?;
-    add(cx, delta).await
 }
 
 async fn decr_by(cx: &mut Context<'_>) -> Outcome {

@@ -1,6 +1,5 @@
 //! Expiry: EXPIRE, TTL and similar commands.
 
-use ferrokit_engine::UnixMillis;
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_protocol::shown;
@@ -32,7 +31,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("1.2.0")
         .changed("7.0.0", "`NX`, `XX`, `GT` and `LT` make it conditional.");
     group
-        .command("expiretime", Exactly(2), expire_time)
+        .command("expiretime", Exactly(2), async |cx| tell(cx, Unit::UnixSeconds).await)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::READ))
         .summary("Tells when a key expires, in Unix seconds.")
@@ -67,7 +66,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .changed("7.0.0", "`NX`, `XX`, `GT` and `LT` make it conditional.");
     group
-        .command("pexpiretime", Exactly(2), pexpire_time)
+        .command("pexpiretime", Exactly(2), async |cx| tell(cx, Unit::UnixMillis).await)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::READ))
         .summary("Tells when a key expires, in Unix milliseconds.")
@@ -75,7 +74,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("7.0.0");
     group
-        .command("pttl", Exactly(2), pttl)
+        .command("pttl", Exactly(2), async |cx| tell(cx, Unit::Millis).await)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::READ))
         .tips(&["nondeterministic_output"])
@@ -84,7 +83,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .changed("2.8.0", "Answers -2 for a missing key.");
     group
-        .command("ttl", Exactly(2), ttl)
+        .command("ttl", Exactly(2), async |cx| tell(cx, Unit::Seconds).await)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::at(1, Access::READ))
         .tips(&["nondeterministic_output"])
@@ -137,31 +136,18 @@ async fn persist(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-async fn ttl(cx: &mut Context<'_>) -> Outcome {
-    let now = cx.db.now().0;
-    tell(cx, |at| (at.0.saturating_sub(now) + 500) / 1000).await
-}
-
-async fn pttl(cx: &mut Context<'_>) -> Outcome {
-    let now = cx.db.now().0;
-    tell(cx, |at| at.0.saturating_sub(now)).await
-}
-
-async fn expire_time(cx: &mut Context<'_>) -> Outcome {
-    tell(cx, |at| at.0.saturating_add(500) / 1000).await
-}
-
-async fn pexpire_time(cx: &mut Context<'_>) -> Outcome {
-    tell(cx, |at| at.0).await
-}
-
-/// Answers -2 for a missing key, -1 for a key without an expiry, and otherwise `of` its expiry.
-async fn tell(cx: &mut Context<'_>, of: impl Fn(UnixMillis) -> u64) -> Outcome {
+/// Answers -2 for a missing key, -1 for a key without an expiry, and otherwise its expiry.
+async fn tell(cx: &mut Context<'_>, unit: Unit) -> Outcome {
+    let origin = if matches!(unit, Unit::Seconds | Unit::Millis) { cx.db.now().0 } else { 0 };
+    let in_unit = |millis: u64| match unit {
+        Unit::Seconds | Unit::UnixSeconds => millis.saturating_add(500) / 1000,
+        Unit::Millis | Unit::UnixMillis => millis,
+    };
     let expire_at = cx.db.expire_time(cx.args.at(1)).await?;
     cx.reply.integer(match expire_at {
         None => -2,
         Some(None) => -1,
-        Some(Some(at)) => i64::try_from(of(at)).unwrap_or(i64::MAX),
+        Some(Some(at)) => i64::try_from(in_unit(at.0.saturating_sub(origin))).unwrap_or(i64::MAX),
     });
     Ok(())
 }

@@ -20,7 +20,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("key:key...")
         .complexity("O(N) where N is the number of keys that will be removed.");
     group
-        .command("exists", AtLeast(2), exists)
+        .command("exists", AtLeast(2), async |cx| count_existing(cx, Look::Peek).await)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::rest(1, Access::RO))
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
@@ -83,7 +83,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .changed("3.2.0", "Both names may be the same.");
     group
-        .command("touch", AtLeast(2), touch)
+        .command("touch", AtLeast(2), async |cx| count_existing(cx, Look::Touch).await)
         .flags(Flags::READONLY | Flags::FAST)
         .keys(Keys::rest(1, Access::RO))
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
@@ -101,15 +101,6 @@ async fn del(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-/// EXISTS. A key that is given twice counts twice.
-async fn exists(cx: &mut Context<'_>) -> Outcome {
-    count_existing(cx, Look::Peek).await
-}
-
-async fn touch(cx: &mut Context<'_>) -> Outcome {
-    count_existing(cx, Look::Touch).await
-}
-
 /// Whether a look at a key counts as its use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Look {
@@ -117,6 +108,7 @@ enum Look {
     Touch,
 }
 
+/// A key that is given twice counts twice.
 async fn count_existing(cx: &mut Context<'_>, look: Look) -> Outcome {
     let mut keys = cx.scratch.take_keys();
     keys.extend(cx.args.from(1));

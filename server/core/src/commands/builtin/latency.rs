@@ -108,16 +108,12 @@ fn histogram(cx: &mut Context<'_>) -> Outcome {
     let registry = &cx.services.registry;
     let with_subcommands = |entry| std::iter::once(entry).chain(registry.subcommands(entry));
     let asked: Vec<&CommandEntry> = match cx.args.len() {
-        2 => registry.commands().flat_map(with_subcommands).collect(),
-        _ => cx
-            .args
-            .from(2)
-            .filter_map(|name| registry.by_full_name(name))
-            .flat_map(with_subcommands)
-            .collect(),
+        2 => registry.commands().collect(),
+        _ => cx.args.from(2).filter_map(|name| registry.by_full_name(name)).collect(),
     };
     let distributions: Vec<(&str, Distribution)> = asked
         .into_iter()
+        .flat_map(with_subcommands)
         .map(|entry| (entry.name, cx.services.statistics.distribution(entry.number)))
         .filter(|(_, distribution)| distribution.total() > 0)
         .collect();

@@ -6,7 +6,7 @@ use ferrokit_redis::End::{self, Back, Front};
 use ferrokit_redis::lists::ListSearch;
 use ferrokit_redis::{Awaited, Refusal, Type};
 
-use super::arguments::MultiPop;
+use super::arguments::{MultiPop, unlimited_if_zero};
 use super::waiting;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
@@ -285,11 +285,10 @@ async fn try_multi_pop(cx: &mut Context<'_>, pop: &MultiPop<'_>) -> Result<bool,
 
 /// The ends that LMOVE names, or those of RPOPLPUSH.
 fn ends_of_move(cx: &Context<'_>) -> Result<(End, End), Refusal> {
-    Ok(if cx.args.len() < 5 {
-        (End::Back, End::Front)
-    } else {
-        (cx.end(3, ENDS)?, cx.end(4, ENDS)?)
-    })
+    if cx.args.len() < 5 {
+        return Ok((Back, Front));
+    }
+    Ok((cx.end(3, ENDS)?, cx.end(4, ENDS)?))
 }
 
 async fn move_element(cx: &mut Context<'_>) -> Outcome {
@@ -372,13 +371,9 @@ fn counted_from_end(count: i64) -> (usize, End) {
     (count.unsigned_abs() as usize, if count < 0 { End::Back } else { End::Front })
 }
 
-fn zero_as_unlimited(count: usize) -> usize {
-    if count == 0 { usize::MAX } else { count }
-}
-
 async fn remove(cx: &mut Context<'_>) -> Outcome {
     let (count, from) = counted_from_end(cx.args.integer(2)?);
-    let search = ListSearch::first(zero_as_unlimited(count), from);
+    let search = ListSearch::first(unlimited_if_zero(count), from);
     cx.reply.count(cx.db.list_remove(cx.args.at(1), cx.args.at(3), search).await?);
     Ok(())
 }
@@ -393,7 +388,7 @@ async fn position(cx: &mut Context<'_>) -> Outcome {
     let mut has_count = false;
     for option in (3..cx.args.len()).step_by(2) {
         let is = |word| cx.args.is(option, word) && option + 1 < cx.args.len();
-        let limit = |refusal| cx.args.at_least(option + 1, 0, refusal).map(zero_as_unlimited);
+        let limit = |refusal| cx.args.at_least(option + 1, 0, refusal).map(unlimited_if_zero);
         if is("rank") {
             let (rank, from) = counted_from_end(cx.signed_count(option + 1)?);
             search.skipped = rank.checked_sub(1).ok_or(RANK_IS_ZERO)?;

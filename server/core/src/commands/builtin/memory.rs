@@ -1,7 +1,5 @@
 //! MEMORY: the memory of the server and of keys.
 
-use std::fmt::Write;
-
 use ferrokit_engine::KeyspaceId;
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
@@ -197,20 +195,13 @@ async fn stats(cx: &mut Context<'_>) -> Outcome {
 fn doctor(cx: &mut Context<'_>) -> Outcome {
     let memory = ProcessMemory::now();
     let maxmemory = cx.services.settings.maxmemory.get();
-    let mut report = String::new();
-    // Writing to a string cannot fail.
-    let _ = writeln!(
-        report,
-        "The process takes {} MiB now and took {} MiB at most.",
-        memory.resident_bytes >> 20,
-        memory.peak_bytes >> 20
-    );
-    match maxmemory {
-        0 => report.push_str("Data has no limit: maxmemory is 0.\n"),
-        limit => {
-            let _ = writeln!(report, "Data may take {} MiB: maxmemory.", limit >> 20);
-        }
-    }
+    let limit = match maxmemory {
+        0 => "Data has no limit: maxmemory is 0.".to_owned(),
+        limit => format!("Data may take {} MiB: maxmemory.", limit >> 20),
+    };
+    let now = memory.resident_bytes >> 20;
+    let peak = memory.peak_bytes >> 20;
+    let report = format!("The process takes {now} MiB now and took {peak} MiB at most.\n{limit}\n");
     cx.reply.verbatim(&report);
     Ok(())
 }

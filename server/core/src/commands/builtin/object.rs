@@ -71,10 +71,8 @@ async fn is_there(cx: &mut Context<'_>) -> Result<bool, Refusal> {
 }
 
 async fn encoding(cx: &mut Context<'_>) -> Outcome {
-    match cx.db.key_info(cx.args.at(2)).await? {
-        Some(info) => cx.reply.bulk(info.encoding.as_bytes()),
-        None => cx.reply.null(),
-    }
+    let info = cx.db.key_info(cx.args.at(2)).await?;
+    cx.reply.bulk_or_null(info.map(|info| info.encoding.as_bytes()));
     Ok(())
 }
 

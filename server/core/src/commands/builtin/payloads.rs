@@ -72,24 +72,18 @@ fn parse(cx: &Context<'_>) -> Result<(RestoreOptions, bool), Refusal> {
     let mut options = RestoreOptions::default();
     let mut is_absolute = false;
     let mut index = 4;
-    while let Some(option) = cx.args.get(index) {
+    while index < cx.args.len() {
         let has_argument = index + 1 < cx.args.len();
-        if option.eq_ignore_ascii_case(b"replace") {
+        if cx.args.is(index, "replace") {
             options.replaces = true;
-        } else if option.eq_ignore_ascii_case(b"absttl") {
+        } else if cx.args.is(index, "absttl") {
             is_absolute = true;
-        } else if option.eq_ignore_ascii_case(b"idletime")
-            && has_argument
-            && options.frequency.is_none()
-        {
+        } else if cx.args.is(index, "idletime") && has_argument && options.frequency.is_none() {
             index += 1;
             let idle = u64::try_from(cx.args.integer(index)?)
                 .map_err(|_| Refusal::text("ERR Invalid IDLETIME value, must be >= 0"))?;
             options.idle_secs = Some(u32::try_from(idle).unwrap_or(u32::MAX));
-        } else if option.eq_ignore_ascii_case(b"freq")
-            && has_argument
-            && options.idle_secs.is_none()
-        {
+        } else if cx.args.is(index, "freq") && has_argument && options.idle_secs.is_none() {
             index += 1;
             let frequency = u8::try_from(cx.args.integer(index)?)
                 .map_err(|_| Refusal::text("ERR Invalid FREQ value, must be >= 0 and <= 255"))?;

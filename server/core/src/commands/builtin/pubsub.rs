@@ -28,7 +28,7 @@ pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("pubsub", Categories::PUBSUB).since("2.0.0");
     group
         .treated(Treatment::WHILE_SUBSCRIBED | Treatment::SUBSCRIBES | Treatment::TAKES_PATTERNS)
-        .immediate("psubscribe", AtLeast(2), psubscribe)
+        .immediate("psubscribe", AtLeast(2), |cx| subscribe(cx, Kind::Pattern))
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Subscribes to every channel whose name matches a pattern.")
         .arguments("pattern:pattern...")
@@ -60,7 +60,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("2.8.0");
     group
-        .immediate("pubsub|numsub", AtLeast(2), num_sub)
+        .immediate("pubsub|numsub", AtLeast(2), |cx| num_sub(cx, Kind::Channel))
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
         .summary("Counts the subscribers of each given channel.")
         .arguments("[channel:string...]")
@@ -77,7 +77,7 @@ pub(super) fn declare(commands: &mut Commands) {
         )
         .since("7.0.0");
     group
-        .immediate("pubsub|shardnumsub", AtLeast(2), shard_num_sub)
+        .immediate("pubsub|shardnumsub", AtLeast(2), |cx| num_sub(cx, Kind::ShardChannel))
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
         .summary("Counts the subscribers of each given shard channel.")
         .arguments("[shardchannel:string...]")
@@ -88,7 +88,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("7.0.0");
     group
         .treated(Treatment::WHILE_SUBSCRIBED)
-        .immediate("punsubscribe", AtLeast(1), punsubscribe)
+        .immediate("punsubscribe", AtLeast(1), |cx| unsubscribe(cx, Kind::Pattern))
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Ends subscriptions to patterns: those given, or all.")
         .arguments("[pattern:pattern...]")
@@ -107,7 +107,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("7.0.0");
     group
         .treated(Treatment::WHILE_SUBSCRIBED | Treatment::SUBSCRIBES)
-        .immediate("ssubscribe", AtLeast(2), ssubscribe)
+        .immediate("ssubscribe", AtLeast(2), |cx| subscribe(cx, Kind::ShardChannel))
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .keys(Keys::rest(1, Access::NOT_KEY))
         .summary("Subscribes to shard channels.")
@@ -116,14 +116,14 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("7.0.0");
     group
         .treated(Treatment::WHILE_SUBSCRIBED | Treatment::SUBSCRIBES)
-        .immediate("subscribe", AtLeast(2), subscribe)
+        .immediate("subscribe", AtLeast(2), |cx| subscribe(cx, Kind::Channel))
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Subscribes to channels.")
         .arguments("channel:string...")
         .complexity("O(N) where N is the number of channels to subscribe to.");
     group
         .treated(Treatment::WHILE_SUBSCRIBED)
-        .immediate("sunsubscribe", AtLeast(1), sunsubscribe)
+        .immediate("sunsubscribe", AtLeast(1), |cx| unsubscribe(cx, Kind::ShardChannel))
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .keys(Keys::rest(1, Access::NOT_KEY))
         .summary("Ends subscriptions to shard channels: those given, or all.")
@@ -132,7 +132,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("7.0.0");
     group
         .treated(Treatment::WHILE_SUBSCRIBED)
-        .immediate("unsubscribe", AtLeast(1), unsubscribe)
+        .immediate("unsubscribe", AtLeast(1), |cx| unsubscribe(cx, Kind::Channel))
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Ends subscriptions to channels: those given, or all.")
         .arguments("[channel:string...]")
@@ -154,42 +154,12 @@ fn publish_as(cx: &mut Context<'_>, kind: Kind) -> Outcome {
     Ok(())
 }
 
-fn subscribe(cx: &mut Context<'_>) -> Outcome {
-    subscribe_to(cx, Kind::Channel, b"subscribe");
-    Ok(())
-}
-
-fn psubscribe(cx: &mut Context<'_>) -> Outcome {
-    subscribe_to(cx, Kind::Pattern, b"psubscribe");
-    Ok(())
-}
-
-fn ssubscribe(cx: &mut Context<'_>) -> Outcome {
-    if cx.origin.is_in_transaction() {
-        return Err(Refusal::text("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
-    }
-    subscribe_to(cx, Kind::ShardChannel, b"ssubscribe");
-    Ok(())
-}
-
-fn unsubscribe(cx: &mut Context<'_>) -> Outcome {
-    unsubscribe_from(cx, Kind::Channel, b"unsubscribe");
-    Ok(())
-}
-
-fn punsubscribe(cx: &mut Context<'_>) -> Outcome {
-    unsubscribe_from(cx, Kind::Pattern, b"punsubscribe");
-    Ok(())
-}
-
-fn sunsubscribe(cx: &mut Context<'_>) -> Outcome {
-    unsubscribe_from(cx, Kind::ShardChannel, b"sunsubscribe");
-    Ok(())
-}
-
 /// Subscribes to each name and confirms each. The limit of the server ends this with an error, and
 /// the confirmed subscriptions stay.
-fn subscribe_to(cx: &mut Context<'_>, kind: Kind, word: &[u8]) {
+fn subscribe(cx: &mut Context<'_>, kind: Kind) -> Outcome {
+    if kind == Kind::ShardChannel && cx.origin.is_in_transaction() {
+        return Err(Refusal::text("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
+    }
     cx.session.has_pushed = true;
     cx.session.modes.insert(Modes::SUBSCRIBED);
     let session = &mut *cx.session;
@@ -204,7 +174,7 @@ fn subscribe_to(cx: &mut Context<'_>, kind: Kind, word: &[u8]) {
             break;
         }
         cx.reply.push(3);
-        cx.reply.bulk(word);
+        cx.reply.bulk(cx.entry.name.as_bytes());
         cx.reply.bulk(name);
         cx.reply.count(subscriptions.count_with(kind));
     }
@@ -215,10 +185,11 @@ fn subscribe_to(cx: &mut Context<'_>, kind: Kind, word: &[u8]) {
         session.client.end(Ending::Cut);
     }
     forget_if_empty(cx);
+    Ok(())
 }
 
 /// Unsubscribes from each name, or from all subscriptions of the kind, and confirms each.
-fn unsubscribe_from(cx: &mut Context<'_>, kind: Kind, word: &[u8]) {
+fn unsubscribe(cx: &mut Context<'_>, kind: Kind) -> Outcome {
     cx.session.has_pushed = true;
     let names: Vec<Vec<u8>> = if cx.args.len() > 1 {
         cx.args.from(1).map(<[u8]>::to_vec).collect()
@@ -226,7 +197,7 @@ fn unsubscribe_from(cx: &mut Context<'_>, kind: Kind, word: &[u8]) {
         cx.session.subscriptions.as_ref().map(|it| it.names(kind)).unwrap_or_default()
     };
     if names.is_empty() {
-        confirm_end(cx, kind, word, None);
+        confirm_end(cx, kind, None);
     }
     for name in names {
         if let Some(subscriptions) = &mut cx.session.subscriptions {
@@ -236,15 +207,16 @@ fn unsubscribe_from(cx: &mut Context<'_>, kind: Kind, word: &[u8]) {
                 cx.session.client.take_pushes(cx.reply);
             }
         }
-        confirm_end(cx, kind, word, Some(&name));
+        confirm_end(cx, kind, Some(&name));
     }
     forget_if_empty(cx);
+    Ok(())
 }
 
-fn confirm_end(cx: &mut Context<'_>, kind: Kind, word: &[u8], name: Option<&[u8]>) {
+fn confirm_end(cx: &mut Context<'_>, kind: Kind, name: Option<&[u8]>) {
     let left = cx.session.subscriptions.as_ref().map_or(0, |it| it.count_with(kind));
     cx.reply.push(3);
-    cx.reply.bulk(word);
+    cx.reply.bulk(cx.entry.name.as_bytes());
     cx.reply.bulk_or_null(name);
     cx.reply.count(left);
 }
@@ -265,22 +237,13 @@ fn names(cx: &mut Context<'_>, kind: Kind) -> Outcome {
     Ok(())
 }
 
-fn num_sub(cx: &mut Context<'_>) -> Outcome {
-    subscriber_counts(cx, Kind::Channel);
-    Ok(())
-}
-
-fn shard_num_sub(cx: &mut Context<'_>) -> Outcome {
-    subscriber_counts(cx, Kind::ShardChannel);
-    Ok(())
-}
-
-fn subscriber_counts(cx: &mut Context<'_>, kind: Kind) {
+fn num_sub(cx: &mut Context<'_>, kind: Kind) -> Outcome {
     cx.reply.array(2 * (cx.args.len() - 2));
     for name in cx.args.from(2) {
         cx.reply.bulk(name);
         cx.reply.count(cx.services.clients.pubsub.subscribers(kind, name));
     }
+    Ok(())
 }
 
 fn num_pat(cx: &mut Context<'_>) -> Outcome {

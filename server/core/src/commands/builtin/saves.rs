@@ -83,13 +83,11 @@ async fn save(cx: &mut Context<'_>) -> Outcome {
 
 /// `BGSAVE [SCHEDULE|CANCEL]`.
 fn bg_save(cx: &mut Context<'_>) -> Outcome {
-    let schedules = match cx.args.get(1) {
-        None => false,
-        Some(word) if cx.args.len() == 2 && word.eq_ignore_ascii_case(b"schedule") => true,
-        Some(word) if cx.args.len() == 2 && word.eq_ignore_ascii_case(b"cancel") => {
-            return cancel_save(cx);
-        }
-        Some(_) => return Err(Refusal::SYNTAX),
+    let schedules = match cx.args.len() {
+        1 => false,
+        2 if cx.args.is(1, "schedule") => true,
+        2 if cx.args.is(1, "cancel") => return cancel_save(cx),
+        _ => return Err(Refusal::SYNTAX),
     };
     check_capability(cx)?;
     match cx.services.persistence.begin_save(Purpose::Save) {

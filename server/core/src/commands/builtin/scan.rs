@@ -83,16 +83,13 @@ fn parse(args: Command<'_>, scanned: Scanned) -> Result<ScanOptions<'_>, Refusal
     let mut index = if scanned == Scanned::Keys { 2 } else { 3 };
     let mut options = ScanOptions::default();
     while let Some(option) = args.get(index) {
-        if option.eq_ignore_ascii_case(b"novalues") {
-            if scanned != Scanned::Elements(Type::Hash) {
-                return Err(Refusal::text("ERR NOVALUES option can only be used in HSCAN"));
-            }
-            options.has_values = false;
-            index += 1;
-            continue;
+        let omits_values = args.is(index, "novalues");
+        if omits_values && scanned != Scanned::Elements(Type::Hash) {
+            return Err(Refusal::text("ERR NOVALUES option can only be used in HSCAN"));
         }
-        if option.eq_ignore_ascii_case(b"noscores") && scanned == Scanned::Elements(Type::SortedSet)
-        {
+        let omits_scores =
+            args.is(index, "noscores") && scanned == Scanned::Elements(Type::SortedSet);
+        if omits_values || omits_scores {
             options.has_values = false;
             index += 1;
             continue;

@@ -43,11 +43,8 @@ fn time(cx: &mut Context<'_>) -> Outcome {
 /// LOLWUT [VERSION version [argument ...]]: a small pattern and the version. Versions 5 and 6 take
 /// a size.
 fn lolwut(cx: &mut Context<'_>) -> Outcome {
-    let is_version = |word: &[u8]| word.eq_ignore_ascii_case(b"version");
-    let version = match cx.args.get(1) {
-        Some(word) if is_version(word) && cx.args.len() > 2 => Some(cx.args.integer(2)?),
-        _ => None,
-    };
+    let has_version = cx.args.is(1, "version") && cx.args.len() > 2;
+    let version = has_version.then(|| cx.args.integer(2)).transpose()?;
     let size = |index: usize, default: usize, longest: i64| match cx.args.get(index) {
         None => Ok(default),
         Some(_) => cx.args.integer(index).map(|size| size.clamp(1, longest) as usize),

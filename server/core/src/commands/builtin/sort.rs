@@ -10,6 +10,11 @@ use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::permission;
 
+const PATTERN_KEYS: &str = "`BY` and `GET` read keys whose names are made from the elements";
+const COMPLEXITY: &str = "O(N+M*log(M)) where N is the number of elements in the list or set to \
+    sort, and M the number of returned elements. When the elements are not sorted, complexity is \
+    O(N).";
+
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group(
         "generic",
@@ -19,10 +24,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .command("sort", AtLeast(2), async |cx| sort(cx, Store::Allowed).await)
         .flags(Flags::WRITE | Flags::DENYOOM)
         .keys(Keys::at(1, Access::READ))
-        .keys(
-            Keys::unknown(Access::READ)
-                .notes("`BY` and `GET` read keys whose names are made from the elements"),
-        )
+        .keys(Keys::unknown(Access::READ).notes(PATTERN_KEYS))
         .keys(Keys::unknown(Access::WRITTEN).notes("`STORE` can be anywhere among the arguments"))
         .find_keys(keys_of_sort)
         .summary("Puts the elements of a collection in order; can store the outcome.")
@@ -31,31 +33,20 @@ pub(super) fn declare(commands: &mut Commands) {
                  count:integer}] [get-pattern:pattern=GET#1\"pattern\"..+] [order(asc=ASC|\
                  desc=DESC)] [sorting=ALPHA] [destination:key=STORE#2]",
         )
-        .complexity(
-            "O(N+M*log(M)) where N is the number of elements in the list or set to sort, \
-                 and M the number of returned elements. When the elements are not sorted, \
-                 complexity is O(N).",
-        )
+        .complexity(COMPLEXITY)
         .since("1.0.0");
     group
         .command("sort_ro", AtLeast(2), async |cx| sort(cx, Store::Refused).await)
         .flags(Flags::READONLY)
         .keys(Keys::at(1, Access::READ))
-        .keys(
-            Keys::unknown(Access::READ)
-                .notes("`BY` and `GET` read keys whose names are made from the elements"),
-        )
+        .keys(Keys::unknown(Access::READ).notes(PATTERN_KEYS))
         .summary("Puts the elements of a collection in order, without storing them.")
         .arguments(
             "key:key [by-pattern:pattern=BY#1\"pattern\"] [limit=LIMIT{offset:integer \
                  count:integer}] [get-pattern:pattern=GET#1\"pattern\"..+] [order(asc=ASC|\
                  desc=DESC)] [sorting=ALPHA]",
         )
-        .complexity(
-            "O(N+M*log(M)) where N is the number of elements in the list or set to sort, \
-                 and M the number of returned elements. When the elements are not sorted, \
-                 complexity is O(N).",
-        )
+        .complexity(COMPLEXITY)
         .since("7.0.0");
 }
 

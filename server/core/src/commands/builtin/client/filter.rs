@@ -43,7 +43,7 @@ impl<'f> Filter<'f> {
             let value = cx.args.get(next + 1).ok_or(Refusal::SYNTAX)?;
             next += 2;
             if option == b"skipme" {
-                filter.spares_self = Some(yes_or_no(value)?);
+                filter.spares_self = Some(cx.is_first_of(next - 1, ["yes", "no"])?);
                 continue;
             }
             let negated = option.strip_prefix(b"not-");
@@ -133,14 +133,6 @@ fn client_type(name: &[u8]) -> Result<Option<Class>> {
     }
     let class = Class::from_name(name);
     class.map(Some).ok_or_else(|| error(format!("Unknown client type '{}'", shown(name))))
-}
-
-fn yes_or_no(value: &[u8]) -> Result<bool> {
-    match value.to_ascii_lowercase().as_slice() {
-        b"yes" => Ok(true),
-        b"no" => Ok(false),
-        _ => Err(Refusal::SYNTAX),
-    }
 }
 
 fn integer(option: &str, value: &[u8]) -> Result<i64> {

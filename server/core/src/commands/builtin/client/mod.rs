@@ -120,11 +120,7 @@ fn set_name(cx: &mut Context<'_>) -> Outcome {
 
 fn get_name(cx: &mut Context<'_>) -> Outcome {
     let name = cx.session.client.identity().name;
-    if name.is_empty() {
-        cx.reply.null()
-    } else {
-        cx.reply.bulk(name.as_bytes())
-    }
+    cx.reply.bulk_or_null((!name.is_empty()).then_some(name.as_bytes()));
     Ok(())
 }
 
@@ -137,10 +133,8 @@ fn set_info(cx: &mut Context<'_>) -> Outcome {
         return Err(Refusal::Text(format!("ERR Unrecognized option '{attribute}'").into()));
     }
     let what = if is_name { "lib-name" } else { "lib-ver" };
-    let value = checked(value).ok_or_else(|| {
-        let text = format!("ERR {what} cannot contain spaces, newlines or special characters.");
-        Refusal::Text(text.into())
-    })?;
+    let why = "cannot contain spaces, newlines or special characters";
+    let value = checked(value).ok_or_else(|| Refusal::Text(format!("ERR {what} {why}.").into()))?;
     cx.session.client.change_identity(|identity| {
         if is_name {
             identity.library_name = value;
@@ -168,11 +162,7 @@ fn id(cx: &mut Context<'_>) -> Outcome {
 
 /// Sets or clears a flag of the client, by ON or OFF as the last argument.
 fn switch(cx: &mut Context<'_>, flag: ClientFlags) -> Outcome {
-    let is_on = match cx.args.at(2).to_ascii_lowercase().as_slice() {
-        b"on" => true,
-        b"off" => false,
-        _ => return Err(Refusal::SYNTAX),
-    };
+    let is_on = cx.is_first_of(2, ["on", "off"])?;
     cx.session.client.set_flag(flag, is_on);
     cx.reply.ok();
     Ok(())

@@ -140,18 +140,13 @@ impl<'w> Wanted<'w> {
     /// Checks that no prefix of the client begins with another one.
     fn check_prefixes(&self, before: &BTreeSet<Vec<u8>>) -> Result<(), Refusal> {
         let Some(index) = first_overlapping(&self.prefixes, before) else { return Ok(()) };
-        let (Some(prefix), later) =
-            (self.prefixes.get(index), self.prefixes.iter().skip(index + 1))
-        else {
-            return Ok(());
-        };
+        let prefix = self.prefixes[index];
+        let mut later = self.prefixes[index + 1..].iter().copied();
         let overlaps = |other: &[u8]| prefix.starts_with(other) || other.starts_with(prefix);
         let existing = before.iter().map(Vec::as_slice).find(|other| overlaps(other));
         let (what, other) = match existing {
             Some(other) => ("an existing", other),
-            None => {
-                ("another provided", later.copied().find(|it| overlaps(it)).unwrap_or_default())
-            }
+            None => ("another provided", later.find(|it| overlaps(it)).unwrap_or_default()),
         };
         let one = String::from_utf8_lossy(prefix);
         let other = String::from_utf8_lossy(other);
@@ -202,13 +197,11 @@ fn redirection(cx: &Context<'_>, before: u64, id: &[u8]) -> Result<u64, Refusal>
 /// `CLIENT TRACKING ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`.
 fn tracking(cx: &mut Context<'_>) -> Outcome {
     let wanted = Wanted::parse(cx)?;
-    match cx.args.at(2).to_ascii_lowercase().as_slice() {
-        b"on" => {
-            wanted.check(cx.session)?;
-            enable(cx, &wanted);
-        }
-        b"off" => cx.session.end_tracking(cx.services),
-        _ => return Err(Refusal::SYNTAX),
+    if cx.is_first_of(2, ["on", "off"])? {
+        wanted.check(cx.session)?;
+        enable(cx, &wanted);
+    } else {
+        cx.session.end_tracking(cx.services);
     }
     cx.reply.ok();
     Ok(())
@@ -255,20 +248,14 @@ fn caching(cx: &mut Context<'_>) -> Outcome {
              or OPTOUT mode enabled",
         ));
     };
-    match cx.args.at(2).to_ascii_lowercase().as_slice() {
-        b"yes" if options.choice == Choice::In => {}
-        b"yes" => {
-            return Err(Refusal::text(
-                "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
-            ));
-        }
-        b"no" if options.choice == Choice::Out => {}
-        b"no" => {
-            return Err(Refusal::text(
-                "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.",
-            ));
-        }
+    let (needed, word, mode) = match cx.args.at(2).to_ascii_lowercase().as_slice() {
+        b"yes" => (Choice::In, "YES", "OPTIN"),
+        b"no" => (Choice::Out, "NO", "OPTOUT"),
         _ => return Err(Refusal::SYNTAX),
+    };
+    if options.choice != needed {
+        let why = format!("is only valid when tracking is enabled in {mode} mode");
+        return Err(Refusal::Text(format!("ERR CLIENT CACHING {word} {why}.").into()));
     }
     options.is_caching_given = true;
     cx.session.modes.insert(Modes::CACHING);
@@ -284,7 +271,7 @@ fn get_redirection(cx: &mut Context<'_>) -> Outcome {
 fn info(cx: &mut Context<'_>) -> Outcome {
     let client = &cx.session.client;
     let mut flags = Vec::new();
-    let mut prefixes = None;
+    let mut prefixes = &BTreeSet::new();
     match cx.session.tracking.as_deref() {
         None => flags.push("off"),
         Some(Options { choice, is_caching_given, prefixes: set, .. }) => {
@@ -299,7 +286,7 @@ fn info(cx: &mut Context<'_>) -> Outcome {
             flags.extend(caching.filter(|_| *is_caching_given));
             flags.extend(client.is(ClientFlags::NO_LOOP).then_some("noloop"));
             flags.extend(client.is(ClientFlags::BROKEN_REDIRECT).then_some("broken_redirect"));
-            prefixes = Some(set);
+            prefixes = set;
         }
     }
     let reply = &mut *cx.reply;
@@ -307,8 +294,7 @@ fn info(cx: &mut Context<'_>) -> Outcome {
     reply.field("flags").set(flags.len());
     flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
     reply.field("redirect").integer(client.redirect());
-    reply.field("prefixes").array(prefixes.map_or(0, BTreeSet::len));
-    prefixes.into_iter().flatten().for_each(|prefix| reply.bulk(prefix));
+    reply.field("prefixes").bulks(prefixes.iter());
     Ok(())
 }
 

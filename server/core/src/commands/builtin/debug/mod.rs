@@ -8,7 +8,7 @@ use std::time::Duration;
 use ferrokit_engine::{Durability, Entry};
 use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::{Categories, Flags, Outcome};
-use ferrokit_protocol::{Protocol, Reply, parse_integer};
+use ferrokit_protocol::Protocol;
 use ferrokit_redis::{Refusal, glob};
 
 use super::{config, help};
@@ -127,12 +127,8 @@ async fn object(cx: &mut Context<'_>) -> Outcome {
 
 /// `DEBUG POPULATE count [prefix] [size]`. Existing keys are left alone.
 async fn populate(cx: &mut Context<'_>) -> Outcome {
-    let positive = |index: usize| {
-        let number = cx.args.get(index).and_then(parse_integer);
-        number
-            .and_then(|number| usize::try_from(number).ok())
-            .ok_or(Refusal::text("ERR value is out of range, must be positive"))
-    };
+    let positive =
+        |index| cx.args.at_least(index, 0, "ERR value is out of range, must be positive");
     let count = positive(2)?;
     let size = if cx.args.len() == 5 { positive(4)? } else { 0 };
     if size > cx.services.store().string_bytes_max() {
@@ -172,6 +168,8 @@ fn protocol(cx: &mut Context<'_>) -> Outcome {
     let is_new = cx.reply.protocol() == Protocol::Resp3;
     let reply = &mut *cx.reply;
     let either = |old: &'static [u8], new: &'static [u8]| if is_new { new } else { old };
+    let yes = either(b":1\r\n", b"#t\r\n");
+    let no = either(b":0\r\n", b"#f\r\n");
     match cx.args.at(2).to_ascii_lowercase().as_slice() {
         b"string" => reply.bulk(b"Hello World"),
         b"integer" => reply.integer(12_345),
@@ -193,7 +191,7 @@ fn protocol(cx: &mut Context<'_>) -> Outcome {
             reply.map(3);
             for number in 0..3 {
                 reply.integer(number);
-                write_bool(reply, number == 1);
+                reply.raw(if number == 1 { yes } else { no });
             }
         }
         b"attrib" => {
@@ -215,8 +213,8 @@ fn protocol(cx: &mut Context<'_>) -> Outcome {
             reply.integer(42);
             reply.bulk(b"Some real reply following the push reply");
         }
-        b"true" => write_bool(reply, true),
-        b"false" => write_bool(reply, false),
+        b"true" => reply.raw(yes),
+        b"false" => reply.raw(no),
         b"verbatim" => reply.verbatim("This is a verbatim\nstring"),
         _ => {
             return Err(Refusal::text(
@@ -226,13 +224,6 @@ fn protocol(cx: &mut Context<'_>) -> Outcome {
         }
     }
     Ok(())
-}
-
-fn write_bool(reply: &mut Reply, value: bool) {
-    let (old, new): (&[u8], &[u8]) =
-        if value { (b":1\r\n", b"#t\r\n") } else { (b":0\r\n", b"#f\r\n") };
-    let is_new = reply.protocol() == Protocol::Resp3;
-    reply.raw(if is_new { new } else { old });
 }
 
 const HELP: &[&str] = &[

@@ -4,11 +4,11 @@ use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_redis::Refusal;
 use ferrokit_redis::score::parse_score;
-use ferrokit_redis::sets::SetOperation;
+use ferrokit_redis::sets::SetOperation::{self, Difference, Intersection, Union};
 use ferrokit_redis::sorted_sets::{Aggregate, Combination, InputScores};
 
 use super::{write_header, write_member};
-use crate::commands::builtin::arguments::Slices;
+use crate::commands::builtin::arguments::{Slices, unlimited_if_zero};
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 
@@ -19,21 +19,23 @@ const AGGREGATES: [(&str, Aggregate); 4] = [
     ("count", Aggregate::Sum),
 ];
 
+/// The arguments of a union and of an intersection.
+const LISTING: &str = "numkeys:integer key:key... [weight:integer=WEIGHTS...] \
+    [aggregate=AGGREGATE(sum=SUM|min=MIN|max=MAX|count=COUNT@8.8.0)] [withscores=WITHSCORES]";
+const STORING: &str = "destination:key numkeys:integer key:key#1... [weight:integer=WEIGHTS...] \
+    [aggregate=AGGREGATE(sum=SUM|min=MIN|max=MAX|count=COUNT@8.8.0)]";
+
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("sorted-set", Categories::SORTEDSET).since("6.2.0");
     group
-        .command("zdiff", AtLeast(3), async |cx| {
-            run(cx, SetOperation::Difference, Output::List).await
-        })
+        .command("zdiff", AtLeast(3), async |cx| run(cx, Difference, Output::List).await)
         .flags(Flags::READONLY)
         .keys(Keys::counted(1, Access::READ))
         .summary("Lists the members that only the first sorted set has.")
         .arguments("numkeys:integer key:key... [withscores=WITHSCORES]")
         .complexity("O(K*N+N*log(N)) for K sets, of which the first has N members");
     group
-        .command("zdiffstore", AtLeast(4), async |cx| {
-            run(cx, SetOperation::Difference, Output::Store).await
-        })
+        .command("zdiffstore", AtLeast(4), async |cx| run(cx, Difference, Output::Store).await)
         .flags(Flags::WRITE | Flags::DENYOOM)
         .keys(Keys::at(1, Access::WRITTEN))
         .keys(Keys::counted(2, Access::READ))
@@ -41,21 +43,14 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("destination:key numkeys:integer key:key#1...")
         .complexity("O(K*N+N*log(N)) for K sets, of which the first has N members");
     group
-        .command("zinter", AtLeast(3), async |cx| {
-            run(cx, SetOperation::Intersection, Output::List).await
-        })
+        .command("zinter", AtLeast(3), async |cx| run(cx, Intersection, Output::List).await)
         .flags(Flags::READONLY)
         .keys(Keys::counted(1, Access::READ))
         .summary("Lists the members that all of the sorted sets have.")
-        .arguments(
-            "numkeys:integer key:key... [weight:integer=WEIGHTS...] \
-                 [aggregate=AGGREGATE(sum=SUM|min=MIN|max=MAX|count=COUNT@8.8.0)] [withscores=WITHSCORES]",
-        )
+        .arguments(LISTING)
         .complexity("O(K*N+N*log(N)) for K sets, of which the smallest has N members");
     group
-        .command("zintercard", AtLeast(3), async |cx| {
-            run(cx, SetOperation::Intersection, Output::Count).await
-        })
+        .command("zintercard", AtLeast(3), async |cx| run(cx, Intersection, Output::Count).await)
         .flags(Flags::READONLY)
         .keys(Keys::counted(1, Access::READ))
         .summary("Counts the members that all of the sorted sets have.")
@@ -63,41 +58,28 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(K*N) for K sets, of which the smallest has N members")
         .since("7.0.0");
     group
-        .command("zinterstore", AtLeast(4), async |cx| {
-            run(cx, SetOperation::Intersection, Output::Store).await
-        })
+        .command("zinterstore", AtLeast(4), async |cx| run(cx, Intersection, Output::Store).await)
         .flags(Flags::WRITE | Flags::DENYOOM)
         .keys(Keys::at(1, Access::WRITTEN))
         .keys(Keys::counted(2, Access::READ))
         .summary("Stores the members that all of the sorted sets have.")
-        .arguments(
-            "destination:key numkeys:integer key:key#1... [weight:integer=WEIGHTS...] \
-                 [aggregate=AGGREGATE(sum=SUM|min=MIN|max=MAX|count=COUNT@8.8.0)]",
-        )
+        .arguments(STORING)
         .complexity("O(K*N+N*log(N)) for K sets, of which the smallest has N members")
         .since("2.0.0");
     group
-        .command("zunion", AtLeast(3), async |cx| run(cx, SetOperation::Union, Output::List).await)
+        .command("zunion", AtLeast(3), async |cx| run(cx, Union, Output::List).await)
         .flags(Flags::READONLY)
         .keys(Keys::counted(1, Access::READ))
         .summary("Lists the members that any of the sorted sets has.")
-        .arguments(
-            "numkeys:integer key:key... [weight:integer=WEIGHTS...] \
-                 [aggregate=AGGREGATE(sum=SUM|min=MIN|max=MAX|count=COUNT@8.8.0)] [withscores=WITHSCORES]",
-        )
+        .arguments(LISTING)
         .complexity("O(N*log(N)) for N members in all sets");
     group
-        .command("zunionstore", AtLeast(4), async |cx| {
-            run(cx, SetOperation::Union, Output::Store).await
-        })
+        .command("zunionstore", AtLeast(4), async |cx| run(cx, Union, Output::Store).await)
         .flags(Flags::WRITE | Flags::DENYOOM)
         .keys(Keys::at(1, Access::WRITTEN))
         .keys(Keys::counted(2, Access::READ))
         .summary("Stores the members that any of the sorted sets has.")
-        .arguments(
-            "destination:key numkeys:integer key:key#1... [weight:integer=WEIGHTS...] \
-                 [aggregate=AGGREGATE(sum=SUM|min=MIN|max=MAX|count=COUNT@8.8.0)]",
-        )
+        .arguments(STORING)
         .complexity("O(N*log(N)) for N members in all sets")
         .since("2.0.0");
 }
@@ -143,7 +125,7 @@ async fn run(cx: &mut Context<'_>, operation: SetOperation, output: Output) -> O
             cx.reply.count(len);
         }
         Output::Count => {
-            let limit = if limit == 0 { usize::MAX } else { limit };
+            let limit = unlimited_if_zero(limit);
             cx.reply.count(cx.db.sorted_set_intersection_len(&keys, limit).await?);
         }
     }
@@ -175,7 +157,7 @@ fn options(
         has_scores: false,
         limit: 0,
     };
-    let merges_scores = operation != SetOperation::Difference && output != Output::Count;
+    let merges_scores = operation != Difference && output != Output::Count;
     while next < cx.args.len() {
         let values = cx.args.len() - next - 1;
         if cx.args.is(next, "weights") && merges_scores && values >= keys {

@@ -59,10 +59,6 @@ pub(super) fn count(cx: &Context<'_>, index: usize) -> Result<Option<usize>> {
     Ok((count >= 0).then_some(usize::try_from(count).unwrap_or(usize::MAX)))
 }
 
-pub(super) fn unlimited_if_zero(count: usize) -> usize {
-    if count == 0 { usize::MAX } else { count }
-}
-
 pub(super) fn syntax(why: &str) -> Refusal {
     Refusal::Text(format!("ERR syntax error, {why}").into())
 }

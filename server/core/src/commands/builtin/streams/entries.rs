@@ -7,11 +7,10 @@ use ferrokit_redis::streams::{
 };
 use ferrokit_redis::{End, Refusal, Result};
 
-use super::arguments::{
-    self, INVALID_ID, Ids, is_option, range_end, range_start, syntax, unlimited_if_zero,
-};
+use super::arguments::{self, INVALID_ID, Ids, is_option, range_end, range_start, syntax};
 use super::producers::Producer;
 use super::replies::StreamReply;
+use crate::commands::builtin::arguments::unlimited_if_zero;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::entry::Treatment;

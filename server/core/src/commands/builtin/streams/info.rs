@@ -8,8 +8,9 @@ use ferrokit_redis::streams::{
     ConsumerInfo, Delivery, GroupInfo, ProducerInfo, StreamDetails, StreamReport,
 };
 
-use super::arguments::{self, look_up, unlimited_if_zero};
+use super::arguments::{self, look_up};
 use super::replies::StreamReply;
+use crate::commands::builtin::arguments::unlimited_if_zero;
 use crate::commands::builtin::help;
 use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;

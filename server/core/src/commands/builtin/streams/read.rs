@@ -11,9 +11,9 @@ use ferrokit_redis::streams::{
 use ferrokit_redis::{Awaited, Db, Refusal, Result};
 use smallvec::SmallVec;
 
-use super::arguments::{self, is_option, look_up, unlimited_if_zero};
+use super::arguments::{self, is_option, look_up};
 use super::replies::StreamReply;
-use crate::commands::builtin::arguments::Slices;
+use crate::commands::builtin::arguments::{Slices, unlimited_if_zero};
 use crate::commands::builtin::waiting::{self, Timeout};
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;

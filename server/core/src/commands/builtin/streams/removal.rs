@@ -13,7 +13,7 @@ use crate::commands::declaring::Commands;
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("stream", Categories::STREAM).since("8.2.0");
     group
-        .command("xackdel", AtLeast(6), acknowledge_and_remove)
+        .command("xackdel", AtLeast(6), async |cx| remove(cx, Some(cx.args.at(2))).await)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::UPDATE | Access::DELETE))
         .summary("Acknowledges entries in a group, and removes them from the stream.")
@@ -23,7 +23,7 @@ pub(super) fn declare(commands: &mut Commands) {
         )
         .complexity("O(log N) for each id; with `DELREF` or `ACKED`, for each group too");
     group
-        .command("xdelex", AtLeast(5), remove)
+        .command("xdelex", AtLeast(5), async |cx| remove(cx, None).await)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::DELETE))
         .summary("Removes entries from a stream, and can heed its groups.")
@@ -34,15 +34,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(log N) for each id; with `DELREF` or `ACKED`, for each group too");
 }
 
-async fn remove(cx: &mut Context<'_>) -> Outcome {
-    run(cx, None).await
-}
-
-async fn acknowledge_and_remove(cx: &mut Context<'_>) -> Outcome {
-    run(cx, Some(cx.args.at(2))).await
-}
-
-async fn run(cx: &mut Context<'_>, group: Option<&[u8]>) -> Outcome {
+async fn remove(cx: &mut Context<'_>, group: Option<&[u8]>) -> Outcome {
     let key = cx.args.at(1);
     let (references, texts) = match parse(cx, if group.is_some() { 3 } else { 2 }) {
         Ok(parsed) => parsed,

@@ -350,10 +350,7 @@ fn answer(reply: &mut Reply) -> impl FnMut(Option<&[u8]>) + Send {
     let mark = reply.mark();
     move |value| {
         reply.rewind(mark);
-        match value {
-            Some(bytes) => reply.bulk(bytes),
-            None => reply.null(),
-        }
+        reply.bulk_or_null(value);
     }
 }
 
@@ -426,19 +423,15 @@ async fn get_ex(cx: &mut Context<'_>) -> Outcome {
             match expire_time::positive(text, unit, cx.db.timestamp(), "getex") {
                 Ok(at) => Expiry::At(at),
                 // As in Redis, the time is checked only if the key exists.
-                Err(refusal) => {
-                    let is_there = cx.db.get(cx.args.at(1), |_| {}).await?;
-                    return if is_there { Err(refusal) } else { null(cx) };
+                Err(refusal) if cx.db.get(cx.args.at(1), |_| {}).await? => return Err(refusal),
+                Err(_) => {
+                    cx.reply.null();
+                    return Ok(());
                 }
             }
         }
     };
     cx.db.get_ex(cx.args.at(1), expiry, answer(cx.reply)).await?;
-    Ok(())
-}
-
-fn null(cx: &mut Context<'_>) -> Outcome {
-    cx.reply.null();
     Ok(())
 }
 

@@ -31,18 +31,10 @@ pub(super) fn of_set<'c>(
     let mut expiry = ExpiryOption::Default;
     let mut compared: Option<Comparison<'c>> = None;
     while let Some(option) = cx.args.get(index) {
-        let condition = if option.eq_ignore_ascii_case(b"nx") {
-            Some(Condition::IfAbsent)
-        } else if option.eq_ignore_ascii_case(b"xx") {
-            Some(Condition::IfPresent)
-        } else {
-            None
-        };
-        if let Some(condition) = condition {
-            if options.condition != Condition::Always && options.condition != condition {
-                return Err(Refusal::SYNTAX);
-            }
-            options.condition = condition;
+        if option.eq_ignore_ascii_case(b"nx") && options.condition != Condition::IfPresent {
+            options.condition = Condition::IfAbsent;
+        } else if option.eq_ignore_ascii_case(b"xx") && options.condition != Condition::IfAbsent {
+            options.condition = Condition::IfPresent;
         } else if option.eq_ignore_ascii_case(b"get") {
             options.gets = true;
         } else if option.eq_ignore_ascii_case(b"keepttl") {
