@@ -110,14 +110,6 @@ pub(crate) struct BufferSizes {
     pub(crate) counted: AtomicUsize,
 }
 
-/// How many subscriptions a client has.
-#[derive(Default)]
-pub(crate) struct SubscriptionCounts {
-    pub(crate) channels: AtomicU32,
-    pub(crate) patterns: AtomicU32,
-    pub(crate) shard_channels: AtomicU32,
-}
-
 /// A connection, as other threads see it.
 pub struct Client {
     pub id: u64,
@@ -134,7 +126,8 @@ pub struct Client {
     pub(crate) over_soft_since: AtomicU64,
     pub(crate) sizes: BufferSizes,
     pub database: AtomicU32,
-    pub(crate) subscriptions: SubscriptionCounts,
+    /// How many it has of each [`Kind`](super::pubsub::Kind).
+    pub(crate) subscriptions: [AtomicU32; 3],
     /// Commands queued by MULTI; -1 outside of a transaction.
     pub(crate) queued: AtomicI32,
     /// The id of the client that receives its invalidations; 0 for the client itself.
@@ -202,7 +195,7 @@ impl Client {
             over_soft_since: AtomicU64::new(0),
             sizes: BufferSizes::default(),
             database: AtomicU32::new(0),
-            subscriptions: SubscriptionCounts::default(),
+            subscriptions: Default::default(),
             queued: AtomicI32::new(-1),
             redirect_to: AtomicU64::new(0),
             protocol: AtomicU8::new(2),
@@ -480,8 +473,8 @@ impl Client {
     /// Whether the output has exceeded the soft limit of the client's class for too long. It must
     /// be called every second.
     pub(crate) fn is_over_soft_limit(&self, now: u64) -> bool {
-        let limit = self.settings.client_output_buffer_limit.soft(self.class());
-        if limit.bytes == 0 || self.waiting_bytes() <= limit.bytes {
+        let limit = self.settings.client_output_buffer_limit.of(self.class());
+        if limit.soft_bytes == 0 || self.waiting_bytes() <= limit.soft_bytes {
             self.over_soft_since.store(0, Ordering::Relaxed);
             return false;
         }
@@ -490,6 +483,6 @@ impl Client {
             self.over_soft_since.store(now.max(1), Ordering::Relaxed);
             return false;
         }
-        now.saturating_sub(since) > limit.secs
+        now.saturating_sub(since) > limit.soft_secs
     }
 }

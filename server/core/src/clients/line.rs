@@ -53,7 +53,7 @@ impl Client {
         let identity = self.identity();
         let relaxed = Ordering::Relaxed;
         let sizes = &self.sizes;
-        let subscriptions = &self.subscriptions;
+        let [channels, patterns, shard_channels] = &self.subscriptions;
         let waiting = self.waiting_bytes();
         let beyond = waiting.saturating_sub(REPLY_PIECE_BYTES);
         // Writing to a string cannot fail.
@@ -72,9 +72,9 @@ impl Client {
             now.saturating_sub(self.last_active_at.load(relaxed)),
             self.letters(),
             self.database.load(relaxed),
-            subscriptions.channels.load(relaxed),
-            subscriptions.patterns.load(relaxed),
-            subscriptions.shard_channels.load(relaxed),
+            channels.load(relaxed),
+            patterns.load(relaxed),
+            shard_channels.load(relaxed),
             self.queued.load(relaxed),
             sizes.input.load(relaxed),
             sizes.input_room.load(relaxed),

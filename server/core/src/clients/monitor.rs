@@ -1,6 +1,6 @@
 //! [`Monitors`]: the clients that receive every command (MONITOR).
 
-use std::fmt::{Display, Write};
+use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -71,16 +71,10 @@ pub(crate) fn line<'a>(
 fn quote(bytes: &[u8], line: &mut String) {
     for &byte in bytes {
         match byte {
-            b'\\' => line.push_str("\\\\"),
-            b'"' => line.push_str("\\\""),
-            b'\n' => line.push_str("\\n"),
-            b'\r' => line.push_str("\\r"),
-            b'\t' => line.push_str("\\t"),
             0x07 => line.push_str("\\a"),
             0x08 => line.push_str("\\b"),
-            b' '..=b'~' => line.push(char::from(byte)),
-            // Writing to a string cannot fail.
-            _ => drop(write!(line, "\\x{byte:02x}")),
+            b'\'' => line.push('\''),
+            _ => line.extend(byte.escape_ascii().map(char::from)),
         }
     }
 }

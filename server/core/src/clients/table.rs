@@ -153,11 +153,10 @@ impl ClientTable {
 
     /// All connections, by age.
     pub fn all(&self) -> Vec<Arc<Client>> {
-        let mut all: Vec<_> = self
-            .shards
-            .iter()
-            .flat_map(|shard| lock(shard).values().cloned().collect::<Vec<_>>())
-            .collect();
+        let mut all = Vec::new();
+        for shard in &self.shards {
+            all.extend(lock(shard).values().cloned());
+        }
         all.sort_unstable_by_key(|client| client.id);
         all
     }

@@ -41,13 +41,11 @@ pub struct CommandLine {
 /// # Errors
 /// `InvalidArgument` for an argument that is not an option.
 pub fn parse(arguments: &[Vec<u8>]) -> Result<Invocation> {
-    for argument in arguments.iter().take(1) {
-        match argument.as_slice() {
-            b"-h" | b"--help" => return Ok(Invocation::Help),
-            b"-v" | b"-V" | b"--version" => return Ok(Invocation::Version),
-            b"--engines" => return Ok(Invocation::Engines),
-            _ => {}
-        }
+    match arguments.first().map(Vec::as_slice) {
+        Some(b"-h" | b"--help") => return Ok(Invocation::Help),
+        Some(b"-v" | b"-V" | b"--version") => return Ok(Invocation::Version),
+        Some(b"--engines") => return Ok(Invocation::Engines),
+        _ => {}
     }
     let mut line = CommandLine::default();
     let mut rest = arguments;
@@ -72,20 +70,14 @@ fn lines(arguments: &[Vec<u8>]) -> Result<Vec<Vec<Vec<u8>>>> {
     let mut lines: Vec<Vec<Vec<u8>>> = Vec::new();
     let mut awaits_value = false;
     for (index, argument) in arguments.iter().enumerate() {
+        let shown = String::from_utf8_lossy(argument);
         let Some(option) = argument.strip_prefix(b"--").filter(|_| !awaits_value) else {
-            match lines.last_mut() {
-                Some(line) => line.push(argument.clone()),
-                None => {
-                    let shown = String::from_utf8_lossy(argument);
-                    return Err(refused(format!(
-                        "'{shown}' is no option; ferrokit-server --help lists them"
-                    )));
-                }
-            }
+            let stray =
+                || refused(format!("'{shown}' is no option; ferrokit-server --help lists them"));
+            lines.last_mut().ok_or_else(stray)?.push(argument.clone());
             awaits_value = false;
             continue;
         };
-        let shown = String::from_utf8_lossy(argument);
         let words = split_option(option).ok_or_else(|| {
             refused(format!("'{shown}': a quote is not closed, or not at the end"))
         })?;

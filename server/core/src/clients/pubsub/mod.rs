@@ -217,14 +217,11 @@ impl PubSub {
         for channel in self.shard_channels.all().iter().filter(|it| is_gone(it.name())) {
             for client in channel.subscribers() {
                 self.shard_channels.unsubscribe(channel, &client);
-                let count = &client.subscriptions.shard_channels;
+                let count = &client.subscriptions[Kind::ShardChannel as usize];
                 let before = count
                     .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| it.checked_sub(1));
-                client.push(&Push::of_end(
-                    b"sunsubscribe",
-                    channel.name(),
-                    before.map_or(0, |it| it - 1),
-                ));
+                let left = before.map_or(0, |it| it - 1);
+                client.push(&Push::of_end(b"sunsubscribe", channel.name(), left));
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::Ordering;
 
 use super::channel::Channel;
 use super::{PubSub, reckoned_bytes};
@@ -59,7 +59,7 @@ impl Subscriptions {
 
     /// Drops the shard channels that the server has closed. Returns whether there were any.
     pub(crate) fn forget_closed(&mut self) -> bool {
-        let open = self.client.subscriptions.shard_channels.load(Ordering::Relaxed);
+        let open = self.client.subscriptions[Kind::ShardChannel as usize].load(Ordering::Relaxed);
         if open as usize == self.len(Kind::ShardChannel) {
             return false;
         }
@@ -98,13 +98,7 @@ impl Subscriptions {
 
     /// Publishes the counts for CLIENT LIST.
     fn publish_counts(&self) {
-        let counts = &self.client.subscriptions;
-        let counters: [(&AtomicU32, Kind); 3] = [
-            (&counts.channels, Kind::Channel),
-            (&counts.patterns, Kind::Pattern),
-            (&counts.shard_channels, Kind::ShardChannel),
-        ];
-        for (counter, kind) in counters {
+        for (counter, kind) in self.client.subscriptions.iter().zip(Kind::ALL) {
             counter.store(u32::try_from(self.len(kind)).unwrap_or(u32::MAX), Ordering::Relaxed);
         }
         self.client.set_flag(ClientFlags::PUBSUB, !self.is_empty());

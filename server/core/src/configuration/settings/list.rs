@@ -91,11 +91,8 @@ impl ListValue for Bind {
         }
         let parsed = words.iter().map(|word| {
             let written = String::from_utf8_lossy(word).into_owned();
-            let (is_optional, name) = match written.strip_prefix('-') {
-                Some(name) => (true, name),
-                None => (false, written.as_str()),
-            };
-            let address = match name {
+            let is_optional = written.starts_with('-');
+            let address = match written.strip_prefix('-').unwrap_or(&written) {
                 "*" => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
                 "::*" => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
                 "localhost" => IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -214,34 +211,10 @@ impl ListValue for Percentiles {
 pub struct KeyEvents(pub u32);
 
 impl KeyEvents {
-    /// Letters and their bits, in the order they are shown: classes, then the rest.
-    const CLASSES: &'static [(u8, u32)] = &[
-        (b'g', 1 << 2),
-        (b'$', 1 << 3),
-        (b'l', 1 << 4),
-        (b's', 1 << 5),
-        (b'h', 1 << 6),
-        (b'z', 1 << 7),
-        (b'x', 1 << 8),
-        (b'e', 1 << 9),
-        (b't', 1 << 10),
-        (b'd', 1 << 13),
-        (b'a', 1 << 12),
-    ];
-    const OTHERS: &'static [(u8, u32)] = &[
-        (b'n', 1 << 14),
-        (b'o', 1 << 15),
-        (b'c', 1 << 16),
-        (b'K', 1),
-        (b'E', 1 << 1),
-        (b'm', 1 << 11),
-        (b'S', 1 << 17),
-        (b'T', 1 << 18),
-        (b'I', 1 << 19),
-        (b'V', 1 << 20),
-    ];
+    /// The letter of each bit, in the order they are shown: eleven classes, then the rest.
+    const LETTERS: &str = "g$lshzxetdanocKEmSTIV";
     /// `A`: all of the classes.
-    const ALL: u32 = 0b11_0111_1111_1100;
+    const ALL: u32 = (1 << 11) - 1;
 }
 
 impl ListValue for KeyEvents {
@@ -249,16 +222,11 @@ impl ListValue for KeyEvents {
 
     fn parse(words: &[&[u8]]) -> Result<Self, Problem> {
         let mut bits = 0;
-        let known = || Self::CLASSES.iter().chain(Self::OTHERS);
+        let invalid = "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.";
         for &letter in super::value::only(words)? {
-            bits |= match known().find(|(known, _)| *known == letter) {
-                Some((_, bit)) => *bit,
-                None if letter == b'A' => Self::ALL,
-                None => {
-                    return Err(
-                        "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.".into()
-                    );
-                }
+            bits |= match letter {
+                b'A' => Self::ALL,
+                _ => 1 << Self::LETTERS.find(char::from(letter)).ok_or(invalid)?,
             };
         }
         Ok(Self(bits))
@@ -266,8 +234,8 @@ impl ListValue for KeyEvents {
 
     fn show(&self) -> String {
         let is_all = self.0 & Self::ALL == Self::ALL;
-        let classes = if is_all { &[(b'A', Self::ALL)] } else { Self::CLASSES };
-        let letters = classes.iter().chain(Self::OTHERS);
-        letters.filter(|(_, bit)| self.0 & bit != 0).map(|(it, _)| char::from(*it)).collect()
+        let rest = if is_all { self.0 & !Self::ALL } else { self.0 };
+        let set = Self::LETTERS.char_indices().filter(|(bit, _)| rest & (1 << bit) != 0);
+        is_all.then_some('A').into_iter().chain(set.map(|(_, letter)| letter)).collect()
     }
 }

@@ -46,8 +46,6 @@ const VARIABLE_PREFIX: &str = "FERROKIT_";
 /// Reads parameters into [`Settings`].
 pub(crate) struct Loader<'s> {
     settings: &'s Settings,
-    /// `save` was given before.
-    has_save: bool,
     /// Ignored parameters of Redis, each with the reason.
     pub(crate) without_effect: Vec<String>,
     /// Parameters that were given.
@@ -64,7 +62,6 @@ impl<'s> Loader<'s> {
     pub(crate) fn new(settings: &'s Settings) -> Self {
         Self {
             settings,
-            has_save: false,
             without_effect: Vec::new(),
             given: Vec::new(),
             module_prefixes: Vec::new(),
@@ -213,23 +210,21 @@ impl<'s> Loader<'s> {
 
     fn assign(&mut self, row: &'static Row, words: &[&[u8]], origin: &Origin) -> Result<()> {
         let parameter = (row.value)(self.settings);
-        let mut all = words.to_vec();
         // A list may be given as one word with spaces.
-        if let [word] = words
-            && parameter.is_list()
-        {
-            all = super::words::of_value(parameter, word);
-        }
+        let all = match words {
+            [word] => super::words::of_value(parameter, word),
+            _ => words.to_vec(),
+        };
         let taken: Vec<Vec<u8>> = all.iter().map(|word| self.taken(row, word)).collect();
         let mut all: Vec<&[u8]> = taken.iter().map(Vec::as_slice).collect();
         let before = parameter.show();
-        if row.name == "save" && self.has_save && !matches!(all.as_slice(), [] | [b""]) {
+        let accumulates = row.name == "save" && self.given.contains(&row.name);
+        if accumulates && !matches!(all.as_slice(), [] | [b""]) {
             let mut sum = super::words::of_value(parameter, &before);
             sum.retain(|word| !word.is_empty());
             sum.append(&mut all);
             all = sum;
         }
-        self.has_save |= row.name == "save";
         self.given.push(row.name);
         parameter.set(&all).map_err(|problem| {
             let said: Vec<_> = words.iter().map(|word| String::from_utf8_lossy(word)).collect();

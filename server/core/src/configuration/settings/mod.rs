@@ -156,7 +156,7 @@ impl Settings {
     pub fn set(&self, name: &str, value: &str) -> Result<()> {
         let row = row(name.as_bytes())
             .ok_or_else(|| Error::invalid("settings", format!("no parameter \"{name}\"")))?;
-        self.assign(row, &words::of_value((row.value)(self), value.as_bytes()))
+        self.assign_text(row, value.as_bytes())
             .map_err(|problem| Error::invalid("settings", format!("{name}: {problem}")))
     }
 
@@ -178,27 +178,21 @@ impl Settings {
         }
     }
 
-    /// Whether the parameter is `save` and is derived from `appendonly`.
-    fn follows_log(&self, row: &Row) -> bool {
-        row.name == "save" && !self.save.get().is_given
-    }
-
-    /// The value to write to a configuration file.
-    fn configured(&self, row: &Row) -> Vec<u8> {
-        if self.follows_log(row) {
-            return Vec::new();
+    /// What was configured in place of the current value, if the server chose that.
+    fn replaced_value(&self, row: &Row) -> Option<Vec<u8>> {
+        // Unless it is given, `save` is derived from `appendonly`.
+        if row.name == "save" && !self.save.get().is_given {
+            return Some(Vec::new());
         }
         let value = self.show(row);
         let resolved = lock(&self.resolved);
         let same = resolved.iter().find(|it| it.name == row.name && it.actual == value);
-        same.map_or(value, |it| it.configured.clone())
+        same.map(|it| it.configured.clone())
     }
 
-    /// Whether the server chose the current value.
-    fn is_server_chosen(&self, row: &Row) -> bool {
-        let value = self.show(row);
-        let resolved = lock(&self.resolved);
-        self.follows_log(row) || resolved.iter().any(|it| it.name == row.name && it.actual == value)
+    /// The value to write to a configuration file.
+    fn configured(&self, row: &Row) -> Vec<u8> {
+        self.replaced_value(row).unwrap_or_else(|| self.show(row))
     }
 
     /// Reads the text of a configuration file: TOML if its name ends so, the syntax of redis.conf
@@ -289,6 +283,11 @@ impl Settings {
         (row.value)(self).set(words)
     }
 
+    /// The same for a value that is written as for CONFIG SET.
+    fn assign_text(&self, row: &Row, value: &[u8]) -> Result<(), Problem> {
+        self.assign(row, &words::of_value((row.value)(self), value))
+    }
+
     /// The value as CONFIG GET shows it.
     pub fn show(&self, row: &Row) -> Vec<u8> {
         (row.value)(self).show()
@@ -314,32 +313,28 @@ impl Settings {
         }
         let save = self.save.get();
         let before: Vec<Vec<u8>> = changes.iter().map(|(row, _)| self.show(row)).collect();
-        let outcome = changes.iter().try_for_each(|(row, value)| {
-            let parameter = (row.value)(self);
-            parameter.set(&words::of_value(parameter, value)).map_err(|it| refused(row, it))
-        });
-        let outcome = outcome.and_then(|()| {
-            changes.iter().try_for_each(|(row, _)| match row.change {
-                Change::Applied(subsystem) => apply(subsystem).map_err(|it| refused(row, it)),
-                Change::AtStart
-                | Change::AtStartOfModules
-                | Change::AtOnce
-                | Change::Finally(_) => Ok(()),
-            })
-        });
-        let outcome = outcome.and_then(|()| {
-            changes.iter().zip(&before).try_for_each(|((row, _), old)| match row.change {
-                Change::Finally(subsystem) if self.show(row) != *old => {
-                    apply(subsystem).map_err(|it| refused(row, it))
+        let attempt = || {
+            for (row, value) in changes {
+                self.assign_text(row, value).map_err(|it| refused(row, it))?;
+            }
+            for (row, _) in changes {
+                if let Change::Applied(subsystem) = row.change {
+                    apply(subsystem).map_err(|it| refused(row, it))?;
                 }
-                _ => Ok(()),
-            })
-        });
-        if outcome.is_err() {
+            }
+            for ((row, _), old) in changes.iter().zip(&before) {
+                if let Change::Finally(subsystem) = row.change
+                    && self.show(row) != *old
+                {
+                    apply(subsystem).map_err(|it| refused(row, it))?;
+                }
+            }
+            Ok(())
+        };
+        attempt().inspect_err(|_| {
             self.restore(changes, &before, apply);
             self.save.put(save);
-        }
-        outcome
+        })
     }
 
     /// Runs `act` while CONFIG SET waits.
@@ -351,8 +346,7 @@ impl Settings {
     /// Restores the old values. They were accepted before, so they are again.
     fn restore(&self, changes: &[(&'static Row, &[u8])], before: &[Vec<u8>], apply: &Apply<'_>) {
         for ((row, _), value) in changes.iter().zip(before) {
-            let parameter = (row.value)(self);
-            if let Err(problem) = parameter.set(&words::of_value(parameter, value)) {
+            if let Err(problem) = self.assign_text(row, value) {
                 tracing::error!(parameter = row.name, %problem, "the old value is not restored");
             }
         }

@@ -39,24 +39,18 @@ impl Class {
     }
 }
 
-/// A soft limit: more unsent bytes than this are allowed for `secs` seconds. 0 bytes means no
-/// limit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct SoftLimit {
-    pub bytes: usize,
-    pub(crate) secs: u64,
-}
-
 /// The limits of a class. 0 bytes means no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClassLimit {
     hard_bytes: usize,
-    soft: SoftLimit,
+    /// More unsent bytes than this are allowed for `soft_secs`.
+    pub(crate) soft_bytes: usize,
+    pub(crate) soft_secs: u64,
 }
 
 impl ClassLimit {
-    const fn new(hard_bytes: usize, soft_bytes: usize, secs: u64) -> Self {
-        Self { hard_bytes, soft: SoftLimit { bytes: soft_bytes, secs } }
+    const fn new(hard_bytes: usize, soft_bytes: usize, soft_secs: u64) -> Self {
+        Self { hard_bytes, soft_bytes, soft_secs }
     }
 
     fn parse(hard: &[u8], soft: &[u8], secs: &[u8]) -> Option<Self> {
@@ -85,8 +79,8 @@ impl AtomicLimit {
 
     fn set(&self, limit: ClassLimit) {
         self.hard_bytes.store(limit.hard_bytes, Ordering::Relaxed);
-        self.soft_bytes.store(limit.soft.bytes, Ordering::Relaxed);
-        self.soft_secs.store(limit.soft.secs, Ordering::Relaxed);
+        self.soft_bytes.store(limit.soft_bytes, Ordering::Relaxed);
+        self.soft_secs.store(limit.soft_secs, Ordering::Relaxed);
     }
 }
 
@@ -112,8 +106,8 @@ impl OutputLimits {
         self.0[class as usize].hard_bytes.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn soft(&self, class: Class) -> SoftLimit {
-        self.0[class as usize].get().soft
+    pub(crate) fn of(&self, class: Class) -> ClassLimit {
+        self.0[class as usize].get()
     }
 }
 
@@ -123,7 +117,7 @@ impl TypedValue for OutputLimits {
 
     /// `class hard soft seconds ...`. Classes that are not named keep their limits.
     fn parse(&self, words: &[&[u8]]) -> Result<Self::Value, Problem> {
-        let mut limits = Class::ALL.map(|class| self.0[class as usize].get());
+        let mut limits = Class::ALL.map(|class| self.of(class));
         if let [] | [b""] = words {
             return Ok(limits);
         }
@@ -146,8 +140,8 @@ impl TypedValue for OutputLimits {
 
     fn text(&self) -> Vec<u8> {
         let texts = Class::ALL.map(|class| {
-            let ClassLimit { hard_bytes, soft } = self.0[class as usize].get();
-            format!("{} {hard_bytes} {} {}", class.name(), soft.bytes, soft.secs)
+            let ClassLimit { hard_bytes, soft_bytes, soft_secs } = self.of(class);
+            format!("{} {hard_bytes} {soft_bytes} {soft_secs}", class.name())
         });
         texts.join(" ").into_bytes()
     }
@@ -193,7 +187,8 @@ mod tests {
             assert_eq!(set(&limits, text).unwrap_err(), error, "{text}");
             assert_eq!(shown(&limits), then);
         }
-        assert_eq!(limits.soft(Class::Replica), SoftLimit { bytes: 2000, secs: 3 });
+        assert_eq!(limits.of(Class::Replica).soft_bytes, 2000);
+        assert_eq!(limits.of(Class::Replica).soft_secs, 3);
         assert_eq!(limits.hard_bytes(Class::PubSub), 1 << 30);
         set(&limits, at_first).unwrap();
         assert_eq!(shown(&limits), at_first);

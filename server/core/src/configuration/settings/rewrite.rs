@@ -64,7 +64,7 @@ fn values(
     let defaults = Settings::default();
     rows().filter(|row| !(row.value)(settings).is_constant()).map(move |row| {
         let value = settings.configured(row);
-        let is_wanted = added == Added::All && !settings.is_server_chosen(row);
+        let is_wanted = added == Added::All && settings.replaced_value(row).is_none();
         let is_added = is_wanted || value != defaults.show(row);
         (row, value, is_added)
     })
@@ -191,10 +191,7 @@ fn toml_value(parameter: &dyn ParameterValue, value: &[u8]) -> Option<Value> {
     }
     Some(match parameter.hint() {
         Hint::OneOf(["yes", "no"]) => Value::from(text == "yes"),
-        Hint::Name("N" | "BYTES") => match text.parse::<i64>() {
-            Ok(number) => Value::from(number),
-            Err(_) => Value::from(text),
-        },
+        Hint::Name("N" | "BYTES") => text.parse::<i64>().map_or_else(|_| text.into(), Value::from),
         _ => Value::from(text),
     })
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::change::{Change, Subsystem};
 use super::value::Problem;
-use super::{Audience, Row, Settings, rows, words};
+use super::{Audience, Row, Settings, rows};
 
 /// No quota covers the memory of a tenant's values and logs, so they have fixed bounds.
 const VALUE_BYTES_MAX: usize = 1024;
@@ -37,7 +37,7 @@ impl Settings {
         for row in rows().filter(|row| row.change != Change::Applied(Subsystem::Rules)) {
             let value = own.get(row.name).map_or_else(|| server.show(row), |it| it.clone().into());
             if value != self.show(row)
-                && let Err(problem) = self.assign(row, &words::of_value((row.value)(self), &value))
+                && let Err(problem) = self.assign_text(row, &value)
             {
                 tracing::error!(parameter = row.name, %problem, "a tenant does not get the value");
             }

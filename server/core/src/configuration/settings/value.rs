@@ -432,11 +432,7 @@ impl TypedValue for Constant {
     const IS_CONSTANT: bool = true;
 
     fn parse(&self, words: &[&[u8]]) -> Result<(), Problem> {
-        let is_it = match words {
-            [] => self.0.is_empty(),
-            [word] => word.eq_ignore_ascii_case(self.0.as_bytes()),
-            _ => false,
-        };
+        let is_it = matches!(words, [word] if word.eq_ignore_ascii_case(self.0.as_bytes()));
         if is_it { Ok(()) } else { Err(format!("only '{}' is possible here", self.0).into()) }
     }
 

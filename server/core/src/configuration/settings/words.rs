@@ -25,12 +25,8 @@ pub(crate) fn push_quoted(line: &mut Vec<u8>, word: &[u8]) {
     line.push(b'"');
     for &byte in word {
         match byte {
-            b'"' | b'\\' => line.extend_from_slice(&[b'\\', byte]),
-            b'\n' => line.extend_from_slice(b"\\n"),
-            b'\r' => line.extend_from_slice(b"\\r"),
-            b'\t' => line.extend_from_slice(b"\\t"),
-            b' '..=b'~' => line.push(byte),
-            _ => line.extend_from_slice(format!("\\x{byte:02x}").as_bytes()),
+            b'\'' => line.push(byte),
+            _ => line.extend(byte.escape_ascii()),
         }
     }
     line.push(b'"');
