@@ -80,7 +80,7 @@ impl Listening {
     /// do; `InvalidArgument` for a fault in the files or parameters of TLS.
     pub fn start(settings: &Settings) -> Result<Self> {
         let workers = match usize::try_from(settings.io_threads.get()) {
-            Ok(0) | Err(_) => default_workers(),
+            Ok(0) | Err(_) => std::thread::available_parallelism().map_or(1, NonZeroUsize::get),
             Ok(workers) => workers,
         };
         let mut listening = Self::nowhere(workers);
@@ -280,10 +280,6 @@ fn cannot_listen(address: IpAddr, port: u16, error: std::io::Error) -> Error {
     };
     let at = SocketAddr::new(address, port);
     Error::new(kind, "server.listen", format!("{at}: {advice}")).with_source(error)
-}
-
-fn default_workers() -> usize {
-    std::thread::available_parallelism().map_or(1, NonZeroUsize::get)
 }
 
 #[cfg(test)]

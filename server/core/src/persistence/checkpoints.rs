@@ -134,10 +134,8 @@ impl CheckpointPaths {
         if fs.exists(&self.path)?
             || !fs.exists(&self.old)?
             || check_disjoint(&self.old, engine).is_err()
+            || !fs.exists(&join(&self.old, MARK_NAME))?
         {
-            return Ok(());
-        }
-        if !fs.exists(&join(&self.old, MARK_NAME))? {
             return Ok(());
         }
         let _lock = fs.lock_dir(&self.old)?;

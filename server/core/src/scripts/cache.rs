@@ -1,8 +1,6 @@
 //! [`Cache`]: the scripts that EVALSHA can name.
 
-use std::borrow::Borrow;
-use std::collections::{HashMap, HashSet};
-use std::hash::{Hash, Hasher};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -41,34 +39,11 @@ impl Script {
     }
 }
 
-/// A script that is found by its text.
-struct ByText(Arc<Script>);
-
-impl Borrow<[u8]> for ByText {
-    fn borrow(&self) -> &[u8] {
-        &self.0.source.text
-    }
-}
-
-impl Hash for ByText {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.0.source.text.hash(state);
-    }
-}
-
-impl PartialEq for ByText {
-    fn eq(&self, other: &Self) -> bool {
-        self.0.source.text == other.0.source.text
-    }
-}
-
-impl Eq for ByText {}
-
 #[derive(Default)]
 struct Table {
     scripts: HashMap<[u8; 40], Arc<Script>>,
     /// The same scripts. SHA-1 would cost an EVAL ten times as much as this table's hash.
-    texts: HashSet<ByText>,
+    texts: HashMap<Arc<[u8]>, Arc<Script>>,
     bytes: usize,
 }
 
@@ -86,8 +61,7 @@ impl Cache {
 
     /// The script with this text.
     pub fn find(&self, text: &[u8]) -> Option<Arc<Script>> {
-        let table = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        table.texts.get(text).map(|found| Arc::clone(&found.0))
+        self.0.read().unwrap_or_else(PoisonError::into_inner).texts.get(text).cloned()
     }
 
     pub fn insert(&self, script: Script) -> Result<Arc<Script>> {
@@ -95,7 +69,7 @@ impl Cache {
         let Table { scripts, texts, bytes } = &mut *table;
         if *bytes + script.bytes() > BYTES_MAX {
             scripts.retain(|_, script| script.is_pinned.load(Ordering::Relaxed));
-            *texts = scripts.values().cloned().map(ByText).collect();
+            texts.retain(|_, script| scripts.contains_key(&script.digest));
             *bytes = scripts.values().map(|script| script.bytes()).sum();
         }
         if *bytes + script.bytes() > BYTES_MAX {
@@ -104,7 +78,7 @@ impl Cache {
         Ok(Arc::clone(scripts.entry(script.digest).or_insert_with(|| {
             *bytes += script.bytes();
             let script = Arc::new(script);
-            texts.insert(ByText(Arc::clone(&script)));
+            texts.insert(Arc::clone(&script.source.text), Arc::clone(&script));
             script
         })))
     }

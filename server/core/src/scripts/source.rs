@@ -1,5 +1,6 @@
 //! [`Source`]: the text of a script or a library, and its shebang line.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ferrokit_lua::{Chunk, Flags, check_name};
@@ -11,7 +12,7 @@ use super::refusal;
 
 /// A text as its client sent it.
 pub struct Source {
-    pub text: Box<[u8]>,
+    pub text: Arc<[u8]>,
     id: u64,
     shebang_len: usize,
 }

@@ -31,6 +31,7 @@ pub(crate) use meter::{Meter, TimedCalls};
 pub(crate) use slow_log::{SlowCommand, SlowLog};
 
 /// The statistics of a server.
+#[derive(Default)]
 pub struct Statistics {
     /// One for each worker, and a last one for the thread that applies a primary's changes.
     pub workers: Box<[WorkerStats]>,
@@ -44,14 +45,8 @@ pub struct Statistics {
 impl Statistics {
     /// Counters at zero, for this many workers and commands.
     pub fn new(workers: usize, commands: usize) -> Self {
-        Self {
-            workers: (0..=workers).map(|_| WorkerStats::new(commands)).collect(),
-            slow_log: SlowLog::default(),
-            large_requests: SlowLog::default(),
-            large_replies: SlowLog::default(),
-            hot_keys: HotKeys::default(),
-            latency: LatencyMonitor::default(),
-        }
+        let workers = (0..=workers).map(|_| WorkerStats::new(commands)).collect();
+        Self { workers, ..Self::default() }
     }
 
     pub(crate) fn applier_index(&self) -> usize {

@@ -7,6 +7,7 @@ use ferrokit_service::metrics::head;
 use crate::commands::Services;
 use crate::statistics::Distribution;
 use crate::statistics::counters::{CommandStats, Counter};
+use crate::statistics::figures::series;
 
 /// The bounds of the buckets are powers of two, in nanoseconds: from 2 µs to half a second. The
 /// statistics do not tell longer times than a second apart.
@@ -17,8 +18,8 @@ pub(super) fn write(out: &mut String, services: &Services) {
     let sum = |number: u16, counter: fn(&CommandStats) -> &Counter| -> u64 {
         workers.iter().map(|stats| counter(stats.of(number)).get()).sum()
     };
-    let mut calls = String::new();
-    let mut times = String::new();
+    let mut calls = Vec::new();
+    let mut times = Vec::new();
     let mut all_nanos = 0;
     let mut distribution = Distribution::default();
     for (number, entry) in (0..).zip(services.registry.entries()) {
@@ -28,18 +29,15 @@ pub(super) fn write(out: &mut String, services: &Services) {
         }
         let nanos = sum(number, |it| &it.nanos);
         all_nanos += nanos;
-        let label = format!("{{command=\"{}\"}}", entry.name);
-        // Writing to a string cannot fail.
-        let _ = writeln!(calls, "ferrokit_command_calls_total{label} {count}");
-        let _ = writeln!(times, "ferrokit_command_seconds_total{label} {}", seconds(nanos));
+        calls.push((entry.name, count));
+        times.push((entry.name, seconds(nanos)));
         for histogram in workers.iter().filter_map(|stats| stats.of(number).latencies.get()) {
             distribution.add(histogram);
         }
     }
-    head(out, "command_calls_total", "counter", "Calls of a command");
-    out.push_str(&calls);
-    head(out, "command_seconds_total", "counter", "Time that a command has run");
-    out.push_str(&times);
+    series(out, "command_calls_total", "counter", "Calls of a command", "command", calls);
+    let help = "Time that a command has run";
+    series(out, "command_seconds_total", "counter", help, "command", times);
     if services.settings.latency_tracking.get() {
         write_histogram(out, &distribution, all_nanos);
     }
@@ -53,6 +51,7 @@ fn write_histogram(out: &mut String, distribution: &Distribution, nanos: u64) {
         // A step lies less than 1 % above its power of two.
         let within = steps.iter().take_while(|(micros, _)| micros * 1000 <= bound + bound / 100);
         let count = within.last().map_or(0, |(_, count)| *count);
+        // Writing to a string cannot fail.
         let _ = writeln!(out, "ferrokit_{name}_bucket{{le=\"{}\"}} {count}", seconds(bound));
     }
     let count = distribution.total();

@@ -328,15 +328,10 @@ impl Connection {
         sizes.reply_capacity.store(0, Ordering::Relaxed);
         self.worker.count_memory(&self.state.session.client);
         if !workspace.input.unread().is_empty() {
-            self.state.partial = Some(PartialRequest {
-                input: workspace.input.take_unread(),
-                arguments: {
-                    let mut arguments = std::mem::take(&mut workspace.arguments);
-                    arguments.shrink_to(0);
-                    arguments
-                },
-                needed,
-            });
+            let input = workspace.input.take_unread();
+            let mut arguments = std::mem::take(&mut workspace.arguments);
+            arguments.shrink_to(0);
+            self.state.partial = Some(PartialRequest { input, arguments, needed });
         }
         self.worker.workspaces.give_back(workspace);
     }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use ferrokit_engine::CommitTicket;
 use ferrokit_redis::{Refusal, Tally};
+use futures_util::future::OptionFuture;
 
 use super::Connection;
 use super::exchange::{Exchanged, Purpose};
@@ -77,26 +78,16 @@ impl Connection {
             let rerouting = self.state.session.routing.rerouted(was_served);
             let new_rules = services.rules_version.changed_since(self.state.session.rules.version);
             let delay = self.state.session.retries_after.take();
-            let is_due = async {
-                match delay {
-                    Some(delay) => tokio::time::sleep(delay).await,
-                    None => std::future::pending().await,
-                }
-            };
-            let turn = async {
-                match &mut blocked.retry {
-                    Some(retry) => retry.waiter.turn(services.store()).await,
-                    None => std::future::pending().await,
-                }
-            };
+            let is_due = OptionFuture::from(delay.map(tokio::time::sleep));
+            let turn = blocked.retry.as_mut().map(|retry| retry.waiter.turn(services.store()));
             // In this order, so that a client that has left takes no element.
             let turn = tokio::select! {
                 biased;
                 outcome = self.exchange(Purpose::Watch, 0) => return outcome,
                 () = &mut over => break,
                 () = &mut acknowledged => break,
-                turn = turn => Some(turn),
-                () = is_due => Some(Ok(())),
+                Some(turn) = OptionFuture::from(turn) => Some(turn),
+                Some(()) = is_due => Some(Ok(())),
                 () = rerouting => None,
                 // Its keys may belong to another server now.
                 () = new_rules => {
