@@ -3,8 +3,6 @@
 //! The results have no control characters, no invalid UTF-8, and nothing that is invisible, combines
 //! with its neighbours or changes their direction. The escapes are those that `cli` reads in quotes.
 
-use std::fmt::Write;
-
 /// Prose, such as an error message. Printable characters of any script stay.
 pub(crate) fn text(bytes: &[u8]) -> String {
     escape(bytes, is_printable)
@@ -45,16 +43,9 @@ fn escape(bytes: &[u8], stays: impl Fn(char) -> bool) -> String {
 fn push_escapes(out: &mut String, bytes: &[u8]) {
     for byte in bytes {
         match byte {
-            b'\n' => out.push_str("\\n"),
-            b'\r' => out.push_str("\\r"),
-            b'\t' => out.push_str("\\t"),
             0x07 => out.push_str("\\a"),
             0x08 => out.push_str("\\b"),
-            b'"' => out.push_str("\\\""),
-            b'\\' => out.push_str("\\\\"),
-            _ => {
-                let _ = write!(out, "\\x{byte:02x}");
-            }
+            _ => out.extend(byte.escape_ascii().map(char::from)),
         }
     }
 }

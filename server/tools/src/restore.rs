@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use ferrokit_archive::{Archive, Target, time};
+use ferrokit_archive::{Target, time};
 use ferrokit_engine::{Error, KvEngine, Result};
 use ferrokit_module::Module;
 use ferrokit_redis::{Store, rdb};
 use ferrokit_server_core::commands::importing::error_of;
-use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::configuration::settings::paths::absolute;
 use ferrokit_server_core::persistence::archive::archive_at;
 use ferrokit_server_core::server::program::show;
@@ -44,7 +43,11 @@ fn run(mut arguments: Arguments, _: Vec<Module>) -> Result<ExitCode> {
     let from = arguments.value("--from")?;
     let from = from.map(|it| if it.is_empty() || it.contains("://") { it } else { absolute(&it) });
     let settings = arguments.configure()?.settings;
-    let archive = archive_of(from, &settings)?;
+    let location = from.unwrap_or_else(|| settings.archive_url.to_text());
+    if location.is_empty() {
+        return Err(Error::invalid(TOOL.name, "name the archive with --from or archive-url"));
+    }
+    let archive = archive_at(location, &settings);
     let host = Host::system(settings.io_backend())?;
     let Some(target) = target else {
         return show(&archive.list(&host)?.to_string()).map(|()| ExitCode::SUCCESS);
@@ -101,12 +104,4 @@ fn take_target(arguments: &mut Arguments) -> Result<Option<Target>> {
         (Some(text), false) => Target::at(time::parse(text)?),
     };
     Ok(Some(timeline.map_or(target, |timeline| target.on_timeline(timeline))))
-}
-
-fn archive_of(from: Option<String>, settings: &Settings) -> Result<Archive> {
-    let location = from.unwrap_or_else(|| settings.archive_url.to_text());
-    if location.is_empty() {
-        return Err(Error::invalid(TOOL.name, "name the archive with --from or archive-url"));
-    }
-    Ok(archive_at(location, settings))
 }

@@ -1,10 +1,12 @@
 //! [`Poller`]: the thread that asks the server for what the screen shows, and for nothing else.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 use std::{io, mem};
+
+use ferrokit_primitives::lock;
 
 use super::figures::{Activity, Clients, HotKeys, Info, Node, Reading, Sample, SlowCommand};
 use super::link::Link;
@@ -201,8 +203,4 @@ impl Poller {
         }
         Ok(Update::HotKeys(reading))
     }
-}
-
-fn lock(wishes: &Mutex<Wishes>) -> MutexGuard<'_, Wishes> {
-    wishes.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -70,10 +70,7 @@ pub(super) async fn find_targets(
         check_primary(&mut connection, replaces).await?;
         let tenants = connection.ask_strings(&[b"CLUSTER", b"RESTORESLOTS", b"TENANTS"]).await?;
         if !tenants.is_empty() && !replaces {
-            let place = &primary.place;
-            return Err(refused(format!(
-                "{place} has tenants; --replace deletes all data of the cluster"
-            )));
+            return Err(occupied(&primary.place, "tenants"));
         }
         connection.patience = STEP_PATIENCE;
         let even_share = (SLOTS * index / count..SLOTS * (index + 1) / count).map(|it| it as u16);
@@ -104,12 +101,11 @@ async fn check_primary(connection: &mut Connection, replaces: bool) -> Result<()
     for field in ["cluster_slots_stranded", "cluster_slots_unconfirmed"] {
         has_keys |= connection.info("cluster", field).await?.is_some_and(|it| it != "0");
     }
-    if has_keys && !replaces {
-        return Err(refused(format!(
-            "{place} has keys; --replace deletes all data of the cluster"
-        )));
-    }
-    Ok(())
+    if has_keys && !replaces { Err(occupied(&place, "keys")) } else { Ok(()) }
+}
+
+fn occupied(place: &str, what: &str) -> ferrokit_engine::Error {
+    refused(format!("{place} has {what}; --replace deletes all data of the cluster"))
 }
 
 pub(super) struct Loading<'l> {

@@ -154,21 +154,20 @@ impl Pair<'_> {
         let lengths = lengths.collect::<Result<Vec<_>>>()?;
         let mut alike = Vec::new();
         for (&(key, kind), lengths) in keys.iter().zip(lengths) {
-            match lengths {
-                [Some(one), Some(other)] if one == other => alike.push((key, kind, one)),
-                [Some(_), Some(_)] if kind == Kind::Hash && self.have_same_fields(key)? => {}
-                [Some(0), Some(_)] if kind == Kind::Hash => {
-                    differing.push((key, self.missing_on(0)))
+            let difference = match lengths {
+                [Some(one), Some(other)] if one == other => {
+                    alike.push((key, kind, one));
+                    continue;
                 }
-                [Some(_), Some(0)] if kind == Kind::Hash => {
-                    differing.push((key, self.missing_on(1)))
-                }
+                [Some(_), Some(_)] if kind == Kind::Hash && self.have_same_fields(key)? => continue,
+                [Some(0), Some(_)] if kind == Kind::Hash => self.missing_on(0),
+                [Some(_), Some(0)] if kind == Kind::Hash => self.missing_on(1),
                 [Some(one), Some(other)] => {
-                    let what = format!("the lengths are {one} and {other}");
-                    differing.push((key, Difference::new(what, &one)));
+                    Difference::new(format!("the lengths are {one} and {other}"), &one)
                 }
-                _ => differing.push((key, changed_type())),
-            }
+                _ => changed_type(),
+            };
+            differing.push((key, difference));
         }
         Ok(alike)
     }

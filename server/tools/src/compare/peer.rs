@@ -89,12 +89,6 @@ impl Peer {
         Ok(!is_unknown_command(&self.ask_any(words)?))
     }
 
-    /// `None` if the server does not have the command.
-    fn ask_if_known(&mut self, words: &[&[u8]]) -> Result<Option<Value>> {
-        let reply = self.ask_any(words)?;
-        if is_unknown_command(&reply) { Ok(None) } else { self.unless_refused(reply).map(Some) }
-    }
-
     /// Returns whether the server has the database.
     pub(super) fn select(&mut self, database: u32) -> Result<bool> {
         match self.ask_any(&[b"SELECT", database.to_string().as_bytes()])? {
@@ -115,8 +109,9 @@ impl Peer {
 
     /// The source of each library, by its name.
     pub(super) fn libraries(&mut self) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
+        let reply = self.ask_any(&[b"FUNCTION", b"LIST", b"WITHCODE"])?;
         let listed =
-            self.ask_if_known(&[b"FUNCTION", b"LIST", b"WITHCODE"])?.unwrap_or(Value::Null);
+            if is_unknown_command(&reply) { Value::Null } else { self.unless_refused(reply)? };
         let entry = |library: &Value| {
             let text_of = |name| library.field(name).bytes().to_vec();
             (text_of("library_name"), text_of("library_code"))

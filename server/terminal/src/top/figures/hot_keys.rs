@@ -34,15 +34,13 @@ impl HotKeys {
             keys.entry(key.bytes()).or_default().traffic_bytes = Some(traffic.count());
         }
         let began_unix_ms = report.field("collection-start-time-unix-ms").count();
+        let named = keys.into_iter().map(|(key, it)| HotKey { name: shown_word(key), ..it });
         Some(Self {
             is_running: report.field("tracking-active").count() > 0,
             is_own: own_run == Some(began_unix_ms),
             began_unix_ms,
             duration_ms: report.field("collection-duration-ms").count(),
-            keys: keys
-                .into_iter()
-                .map(|(key, it)| HotKey { name: shown_word(key), ..it })
-                .collect(),
+            keys: named.collect(),
         })
     }
 }
