@@ -23,9 +23,7 @@ fn writes_to_engine(code: &str) -> bool {
 #[test]
 fn only_the_commit_function_writes_to_the_engine() {
     let writers = sources().into_iter().filter(|source| writes_to_engine(&source.code));
-    let mut writers: Vec<_> = writers.map(|source| source.path).collect();
-    // It is an engine itself, and passes its calls on.
-    writers.retain(|path| path != Path::new("replica/twins.rs"));
+    let writers: Vec<_> = writers.map(|source| source.path).collect();
     assert_eq!(writers, [Path::new("write_path/write.rs")]);
 }
 
