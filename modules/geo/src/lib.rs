@@ -7,10 +7,12 @@
 
 mod request;
 
-use ferrokit_module::Arity::AtLeast;
+use ferrokit_module::Arity::{self, AtLeast};
 use ferrokit_module::builtin::AddConditions;
 use ferrokit_module::geo::{Center, Found, NO_SUCH_MEMBER, Position};
-use ferrokit_module::{Access, Call, Categories, Flags, Keys, Module, Outcome, Refusal, Reply};
+use ferrokit_module::{
+    Access, Call, Categories, Declaration, Flags, Keys, Module, Outcome, Refusal, Reply,
+};
 use smallvec::SmallVec;
 
 use self::request::{Form, Request, Store, position, unit_meters};
@@ -20,9 +22,19 @@ pub fn module() -> Module {
     let mut module = Module::new("geo", 1);
     declare(&mut module);
     for (declaration, _) in &mut module.commands {
+        declaration.since.get_or_insert("3.2.0");
         declaration.group("geo").categories(Categories::GEO).flags(Flags::LOCKS_ITSELF);
     }
     module
+}
+
+fn read<'m>(
+    module: &'m mut Module,
+    name: &'static str,
+    arity: Arity,
+    handler: impl AsyncFn(&mut Call<'_>) -> Outcome + Send + Sync + 'static,
+) -> &'m mut Declaration {
+    module.command(name, arity, handler).flags(Flags::READONLY).keys(Keys::at(1, Access::READ))
 }
 
 fn declare(module: &mut Module) {
@@ -33,34 +45,21 @@ fn declare(module: &mut Module) {
         .summary("Stores members with their positions.")
         .arguments(
             "key:key [condition(nx=NX|xx=XX)@6.2.0] [change=CH@6.2.0] data{longitude:double \
-                 latitude:double member:string}...",
+             latitude:double member:string}...",
         )
-        .complexity("O(M*log(N)) for M of N members")
-        .since("3.2.0");
-    module
-        .command("geodist", AtLeast(4), distance)
-        .flags(Flags::READONLY)
-        .keys(Keys::at(1, Access::READ))
+        .complexity("O(M*log(N)) for M of N members");
+    read(module, "geodist", AtLeast(4), distance)
         .summary("Measures how far two members are apart.")
         .arguments("key:key member1:string member2:string [unit(m=M|km=KM|ft=FT|mi=MI)]")
-        .complexity("O(1)")
-        .since("3.2.0");
-    module
-        .command("geohash", AtLeast(2), async |call| locate(call, write_geohash).await)
-        .flags(Flags::READONLY)
-        .keys(Keys::at(1, Access::READ))
+        .complexity("O(1)");
+    read(module, "geohash", AtLeast(2), async |call| locate(call, write_geohash).await)
         .summary("Reads the positions of members as geohashes.")
         .arguments("key:key [member:string...]")
-        .complexity("O(N) for N members")
-        .since("3.2.0");
-    module
-        .command("geopos", AtLeast(2), async |call| locate(call, write_position).await)
-        .flags(Flags::READONLY)
-        .keys(Keys::at(1, Access::READ))
+        .complexity("O(N) for N members");
+    read(module, "geopos", AtLeast(2), async |call| locate(call, write_position).await)
         .summary("Reads the positions of members in degrees.")
         .arguments("key:key [member:string...]")
-        .complexity("O(N) for N members")
-        .since("3.2.0");
+        .complexity("O(N) for N members");
     module
         .command("georadius", AtLeast(6), async |call| {
             search(call, Form::Radius, Store::Allowed).await
@@ -72,28 +71,24 @@ fn declare(module: &mut Module) {
         .summary("Finds the members around a position; can store them.")
         .arguments(
             "key:key longitude:double latitude:double radius:double unit(m=M|km=KM|ft=FT|\
-                 mi=MI) [withcoord=WITHCOORD] [withdist=WITHDIST] [withhash=WITHHASH] \
-                 [count-block{count:integer=COUNT [any=ANY@6.2.0]}] [order(asc=ASC|desc=DESC)] \
-                 [store(storekey:key=STORE#1\"key\"|storedistkey:key=STOREDIST#2\"key\")]",
+             mi=MI) [withcoord=WITHCOORD] [withdist=WITHDIST] [withhash=WITHHASH] \
+             [count-block{count:integer=COUNT [any=ANY@6.2.0]}] [order(asc=ASC|desc=DESC)] \
+             [store(storekey:key=STORE#1\"key\"|storedistkey:key=STOREDIST#2\"key\")]",
         )
         .complexity("O(log(N)+M*log(M)) for N members, of which M are in or near the area")
-        .since("3.2.0")
         .replaced("6.2.0", "`GEOSEARCH`");
-    module
-        .command("georadius_ro", AtLeast(6), async |call| {
-            search(call, Form::Radius, Store::Refused).await
-        })
-        .flags(Flags::READONLY)
-        .keys(Keys::at(1, Access::READ))
-        .summary("Finds the members around a position.")
-        .arguments(
-            "key:key longitude:double latitude:double radius:double unit(m=M|km=KM|ft=FT|\
-                 mi=MI) [withcoord=WITHCOORD] [withdist=WITHDIST] [withhash=WITHHASH] \
-                 [count-block{count:integer=COUNT [any=ANY@6.2.0]}] [order(asc=ASC|desc=DESC)]",
-        )
-        .complexity("O(log(N)+M*log(M)) for N members, of which M are in or near the area")
-        .since("3.2.10")
-        .replaced("6.2.0", "`GEOSEARCH`");
+    read(module, "georadius_ro", AtLeast(6), async |call| {
+        search(call, Form::Radius, Store::Refused).await
+    })
+    .summary("Finds the members around a position.")
+    .arguments(
+        "key:key longitude:double latitude:double radius:double unit(m=M|km=KM|ft=FT|\
+         mi=MI) [withcoord=WITHCOORD] [withdist=WITHDIST] [withhash=WITHHASH] \
+         [count-block{count:integer=COUNT [any=ANY@6.2.0]}] [order(asc=ASC|desc=DESC)]",
+    )
+    .complexity("O(log(N)+M*log(M)) for N members, of which M are in or near the area")
+    .since("3.2.10")
+    .replaced("6.2.0", "`GEOSEARCH`");
     module
         .command("georadiusbymember", AtLeast(5), async |call| {
             search(call, Form::RadiusByMember, Store::Allowed).await
@@ -105,45 +100,38 @@ fn declare(module: &mut Module) {
         .summary("Finds the members around a member; can store them.")
         .arguments(
             "key:key member:string radius:double unit(m=M|km=KM|ft=FT|mi=MI) \
-                 [withcoord=WITHCOORD] [withdist=WITHDIST] [withhash=WITHHASH] \
-                 [count-block{count:integer=COUNT [any=ANY]}] [order(asc=ASC|desc=DESC)] \
-                 [store(storekey:key=STORE#1\"key\"|storedistkey:key=STOREDIST#2\"key\")]",
+             [withcoord=WITHCOORD] [withdist=WITHDIST] [withhash=WITHHASH] \
+             [count-block{count:integer=COUNT [any=ANY]}] [order(asc=ASC|desc=DESC)] \
+             [store(storekey:key=STORE#1\"key\"|storedistkey:key=STOREDIST#2\"key\")]",
         )
         .complexity("O(log(N)+M*log(M)) for N members, of which M are in or near the area")
-        .since("3.2.0")
         .replaced("6.2.0", "`GEOSEARCH`");
-    module
-        .command("georadiusbymember_ro", AtLeast(5), async |call| {
-            search(call, Form::RadiusByMember, Store::Refused).await
-        })
-        .flags(Flags::READONLY)
-        .keys(Keys::at(1, Access::READ))
-        .summary("Finds the members around a member.")
-        .arguments(
-            "key:key member:string radius:double unit(m=M|km=KM|ft=FT|mi=MI) \
-                 [withcoord=WITHCOORD] [withdist=WITHDIST] [withhash=WITHHASH] \
-                 [count-block{count:integer=COUNT [any=ANY]}] [order(asc=ASC|desc=DESC)]",
-        )
-        .complexity("O(log(N)+M*log(M)) for N members, of which M are in or near the area")
-        .since("3.2.10")
-        .replaced("6.2.0", "`GEOSEARCH`");
-    module
-        .command("geosearch", AtLeast(7), async |call| {
-            search(call, Form::Search, Store::Refused).await
-        })
-        .flags(Flags::READONLY)
-        .keys(Keys::at(1, Access::READ))
-        .summary("Finds the members in a circle, a rectangle or a polygon.")
-        .arguments(
-            "key:key [from(member:string=FROMMEMBER|fromlonlat=FROMLONLAT{longitude:double \
-                 latitude:double})] by(circle{radius:double=BYRADIUS unit(m=M|km=KM|ft=FT|\
-                 mi=MI)}|box{width:double=BYBOX height:double unit(m=M|km=KM|ft=FT|mi=MI)}|\
-                 polygon=BYPOLYGON{count:integer vertex{longitude:double latitude:double}...}) \
-                 [order(asc=ASC|desc=DESC)] [count-block{count:integer=COUNT [any=ANY]}] \
-                 [withcoord=WITHCOORD] [withdist=WITHDIST] [withhash=WITHHASH]",
-        )
-        .complexity("O(log(N)+M*log(M)) for N members, of which M are in or near the area")
-        .since("6.2.0");
+    read(module, "georadiusbymember_ro", AtLeast(5), async |call| {
+        search(call, Form::RadiusByMember, Store::Refused).await
+    })
+    .summary("Finds the members around a member.")
+    .arguments(
+        "key:key member:string radius:double unit(m=M|km=KM|ft=FT|mi=MI) \
+         [withcoord=WITHCOORD] [withdist=WITHDIST] [withhash=WITHHASH] \
+         [count-block{count:integer=COUNT [any=ANY]}] [order(asc=ASC|desc=DESC)]",
+    )
+    .complexity("O(log(N)+M*log(M)) for N members, of which M are in or near the area")
+    .since("3.2.10")
+    .replaced("6.2.0", "`GEOSEARCH`");
+    read(module, "geosearch", AtLeast(7), async |call| {
+        search(call, Form::Search, Store::Refused).await
+    })
+    .summary("Finds the members in a circle, a rectangle or a polygon.")
+    .arguments(
+        "key:key [from(member:string=FROMMEMBER|fromlonlat=FROMLONLAT{longitude:double \
+         latitude:double})] by(circle{radius:double=BYRADIUS unit(m=M|km=KM|ft=FT|\
+         mi=MI)}|box{width:double=BYBOX height:double unit(m=M|km=KM|ft=FT|mi=MI)}|\
+         polygon=BYPOLYGON{count:integer vertex{longitude:double latitude:double}...}) \
+         [order(asc=ASC|desc=DESC)] [count-block{count:integer=COUNT [any=ANY]}] \
+         [withcoord=WITHCOORD] [withdist=WITHDIST] [withhash=WITHHASH]",
+    )
+    .complexity("O(log(N)+M*log(M)) for N members, of which M are in or near the area")
+    .since("6.2.0");
     module
         .command("geosearchstore", AtLeast(8), async |call| {
             search(call, Form::SearchStore, Store::Refused).await
@@ -154,12 +142,12 @@ fn declare(module: &mut Module) {
         .summary("Copies the members in a circle, a rectangle or a polygon to a key.")
         .arguments(
             "destination:key source:key#1 [from(member:string=FROMMEMBER|\
-                 fromlonlat=FROMLONLAT{longitude:double latitude:double})] \
-                 by(circle{radius:double=BYRADIUS unit(m=M|km=KM|ft=FT|mi=MI)}|\
-                 box{width:double=BYBOX height:double unit(m=M|km=KM|ft=FT|mi=MI)}|\
-                 polygon=BYPOLYGON{count:integer vertex{longitude:double latitude:double}...}) \
-                 [order(asc=ASC|desc=DESC)] [count-block{count:integer=COUNT [any=ANY]}] \
-                 [storedist=STOREDIST]",
+             fromlonlat=FROMLONLAT{longitude:double latitude:double})] \
+             by(circle{radius:double=BYRADIUS unit(m=M|km=KM|ft=FT|mi=MI)}|\
+             box{width:double=BYBOX height:double unit(m=M|km=KM|ft=FT|mi=MI)}|\
+             polygon=BYPOLYGON{count:integer vertex{longitude:double latitude:double}...}) \
+             [order(asc=ASC|desc=DESC)] [count-block{count:integer=COUNT [any=ANY]}] \
+             [storedist=STOREDIST]",
         )
         .complexity("O(log(N)+M*log(M)) for N members, of which M are in or near the area")
         .since("6.2.0");

@@ -30,6 +30,7 @@ pub(crate) fn declare(module: &mut Module) {
     declare_arrays(module);
     declare_inspection(module);
     for (declaration, _) in &mut module.commands {
+        declaration.since.get_or_insert("1.0.0");
         declaration.group("json").categories(Categories::JSON);
     }
 }
@@ -42,7 +43,7 @@ fn on_one_key<'m>(
     handler: impl AsyncFn(&mut Call<'_>) -> Outcome + Send + Sync + 'static,
 ) -> &'m mut Declaration {
     let handler = async move |call: &mut Call<'_>| handler(call).await.map_err(in_own_words);
-    module.command(name, arity, handler).flags(Flags::LOCKS_ITSELF).since("1.0.0")
+    module.command(name, arity, handler).flags(Flags::LOCKS_ITSELF)
 }
 
 fn read<'m>(
@@ -106,8 +107,7 @@ fn declare_several_keys(module: &mut Module) {
         .keys(Keys::all_but_last(1, Access::READ))
         .summary("Reads one path of several documents.")
         .arguments("key:key... path:string")
-        .complexity(PER_BYTE)
-        .since("1.0.0");
+        .complexity(PER_BYTE);
     let mut first_of_three = Keys::rest(1, CHANGED);
     first_of_three.place = KeyPlace::Range { first: 1, last: -1, step: 3 };
     module
@@ -198,7 +198,7 @@ fn declare_inspection(module: &mut Module) {
         .summary("Reads values of a document as nested replies.")
         .arguments("key:key [path:string]")
         .complexity(PER_BYTE);
-    module.container("json.debug").summary("Inspects documents.").since("1.0.0");
+    module.container("json.debug").summary("Inspects documents.");
     on_one_key(module, "json.debug|memory", AtLeast(3), reads::sizes)
         .flags(Flags::READONLY)
         .keys(Keys::at(2, Access::READ))
@@ -208,8 +208,7 @@ fn declare_inspection(module: &mut Module) {
     module
         .command("json.debug|help", Exactly(2), reads::help)
         .summary("Lists the subcommands.")
-        .complexity("O(1)")
-        .since("1.0.0");
+        .complexity("O(1)");
 }
 
 fn in_own_words(refusal: Refusal) -> Refusal {

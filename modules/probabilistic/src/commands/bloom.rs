@@ -9,7 +9,7 @@ use ferrokit_module::{
 
 use super::filters::{UNKNOWN_ARGUMENT, iterator, reply_chunk};
 use super::words::{float, integer, parameter};
-use super::{ADDS, CHANGED_KEY, CREATES, NEW_KEY, READS, SHOWN_KEY, TRANSACTS};
+use super::{CHANGED_KEY, CREATES, NEW_KEY, SHOWN_KEY, TRANSACTS, adding, reading};
 use crate::Added;
 use crate::bloom::{self, Layout, Options, Reader, Writer};
 use crate::errors::{ERROR_RATE_RANGE, NO_CAPACITY, NO_FILTER};
@@ -40,23 +40,17 @@ fn declare_writes(module: &mut Module) {
              [nonscaling=NONSCALING]",
         )
         .complexity("O(1)");
-    module
-        .command("bf.add", Exactly(3), add)
-        .flags(ADDS)
+    adding(module, "bf.add", Exactly(3), add)
         .keys(SHOWN_KEY)
         .summary("Adds an item to a Bloom filter, and makes the filter if it is absent.")
         .arguments("key:key item:string")
         .complexity(EACH_ITEM);
-    module
-        .command("bf.madd", AtLeast(3), async |call| add_all(call, 2, Request::default()).await)
-        .flags(ADDS)
+    adding(module, "bf.madd", AtLeast(3), async |call| add_all(call, 2, Request::default()).await)
         .keys(SHOWN_KEY)
         .summary("Adds items to a Bloom filter, and makes the filter if it is absent.")
         .arguments("key:key item:string...")
         .complexity(EACH_ITEM);
-    module
-        .command("bf.insert", AtLeast(4), insert)
-        .flags(ADDS)
+    adding(module, "bf.insert", AtLeast(4), insert)
         .keys(SHOWN_KEY)
         .summary("Adds items to a Bloom filter, with the settings for a new one.")
         .arguments(
@@ -74,41 +68,32 @@ fn declare_writes(module: &mut Module) {
 }
 
 fn declare_reads(module: &mut Module) {
-    module
-        .command("bf.exists", Exactly(3), exists)
-        .flags(READS)
+    reading(module, "bf.exists", Exactly(3), exists)
         .summary("Tells whether an item may have been added to a Bloom filter.")
         .arguments("key:key item:string")
         .complexity(EACH_ITEM);
-    module
-        .command("bf.mexists", AtLeast(3), exist)
-        .flags(READS)
+    reading(module, "bf.mexists", AtLeast(3), exist)
         .summary("Tells for each item whether it may have been added to a Bloom filter.")
         .arguments("key:key item:string...")
         .complexity(EACH_ITEM);
-    module
-        .command("bf.card", Exactly(2), cardinality)
-        .flags(READS | Flags::FAST)
+    reading(module, "bf.card", Exactly(2), cardinality)
+        .flags(Flags::FAST)
         .summary("Counts the items that were new to a Bloom filter.")
         .arguments("key:key")
         .complexity("O(1)");
-    module
-        .command("bf.info", AtLeast(2), info)
-        .flags(READS | Flags::FAST)
+    reading(module, "bf.info", AtLeast(2), info)
+        .flags(Flags::FAST)
         .summary("Describes a Bloom filter.")
         .arguments(
             "key:key [figure(capacity=CAPACITY|size=SIZE|filters=FILTERS|items=ITEMS|expansion=EXPANSION)]",
         )
         .complexity("O(1)");
-    module
-        .command("bf.debug", Exactly(2), debug)
-        .flags(READS | Flags::FAST)
+    reading(module, "bf.debug", Exactly(2), debug)
+        .flags(Flags::FAST)
         .summary("Describes the parts of a Bloom filter.")
         .arguments("key:key")
         .complexity("O(1)");
-    module
-        .command("bf.scandump", Exactly(3), scan_dump)
-        .flags(READS)
+    reading(module, "bf.scandump", Exactly(3), scan_dump)
         .summary("Returns the next chunk of a Bloom filter.")
         .arguments("key:key iterator:integer")
         .complexity("O(1) for a chunk of about 1 MiB");

@@ -7,7 +7,7 @@ use ferrokit_module::{
 };
 
 use super::words::{float, integer};
-use super::{ADDS, CHANGED_KEY, CREATES, NEW_KEY, READS, SHOWN_KEY, TRANSACTS};
+use super::{CHANGED_KEY, CREATES, NEW_KEY, SHOWN_KEY, TRANSACTS, adding, reading};
 use crate::count_min::{self, Dimensions, Info, Reader, Writer};
 use crate::errors::{NO_SKETCHES, SKETCH_DEPTH, SKETCH_ERROR, SKETCH_PROBABILITY, SKETCH_WIDTH};
 
@@ -36,9 +36,7 @@ pub(super) fn declare(module: &mut Module) {
         .summary("Makes a count-min sketch that exceeds an error only with some probability.")
         .arguments("key:key error:double probability:double")
         .complexity("O(1)");
-    module
-        .command("cms.incrby", AtLeast(4), increment)
-        .flags(ADDS)
+    adding(module, "cms.incrby", AtLeast(4), increment)
         .keys(SHOWN_KEY)
         .summary("Raises the counts of items in a count-min sketch.")
         .arguments("key:key items{item:string increment:integer}...")
@@ -51,15 +49,12 @@ pub(super) fn declare(module: &mut Module) {
         .summary("Replaces a count-min sketch by the weighted sum of others.")
         .arguments("destination:key numkeys:integer source:key#1... [weight:integer=WEIGHTS...]")
         .complexity("O(N) for N counters in all sketches");
-    module
-        .command("cms.query", AtLeast(3), query)
-        .flags(READS)
+    reading(module, "cms.query", AtLeast(3), query)
         .summary("Estimates the counts of items in a count-min sketch.")
         .arguments("key:key item:string...")
         .complexity(EACH_ITEM);
-    module
-        .command("cms.info", Exactly(2), info)
-        .flags(READS | Flags::FAST)
+    reading(module, "cms.info", Exactly(2), info)
+        .flags(Flags::FAST)
         .summary("Describes a count-min sketch.")
         .arguments("key:key")
         .complexity("O(1)");

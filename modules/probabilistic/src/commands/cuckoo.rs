@@ -9,7 +9,7 @@ use ferrokit_module::{
 
 use super::filters::{UNKNOWN_ARGUMENT, iterator, reply_chunk};
 use super::words::{integer, parameter};
-use super::{ADDS, CHANGED_KEY, CHANGES, CREATES, NEW_KEY, READS, SHOWN_KEY, TRANSACTS};
+use super::{CHANGED_KEY, CHANGES, CREATES, NEW_KEY, SHOWN_KEY, TRANSACTS, adding, reading};
 use crate::Added;
 use crate::cuckoo::{self, DEFAULT_FILTERS_MAX, EXPANSION_MAX, Info, Options, Reader, Writer};
 use crate::errors::{NO_CUCKOO_FILTER, NO_FILTER, out_of_range};
@@ -37,30 +37,22 @@ pub(super) fn declare(module: &mut Module) {
 }
 
 fn declare_additions(module: &mut Module) {
-    module
-        .command("cf.add", Exactly(3), async |call| add(call, Repeats::Added).await)
-        .flags(ADDS)
+    adding(module, "cf.add", Exactly(3), async |call| add(call, Repeats::Added).await)
         .keys(CHANGED_KEY)
         .summary("Adds an item to a cuckoo filter, and makes the filter if it is absent.")
         .arguments("key:key item:string")
         .complexity(ADDING);
-    module
-        .command("cf.addnx", Exactly(3), async |call| add(call, Repeats::Skipped).await)
-        .flags(ADDS)
+    adding(module, "cf.addnx", Exactly(3), async |call| add(call, Repeats::Skipped).await)
         .keys(SHOWN_KEY)
         .summary("Adds an item to a cuckoo filter that does not seem to have it.")
         .arguments("key:key item:string")
         .complexity(ADDING);
-    module
-        .command("cf.insert", AtLeast(4), async |call| insert(call, Repeats::Added).await)
-        .flags(ADDS)
+    adding(module, "cf.insert", AtLeast(4), async |call| insert(call, Repeats::Added).await)
         .keys(CHANGED_KEY)
         .summary("Adds items to a cuckoo filter, with the capacity for a new one.")
         .arguments(INSERTING)
         .complexity(ADDING);
-    module
-        .command("cf.insertnx", AtLeast(4), async |call| insert(call, Repeats::Skipped).await)
-        .flags(ADDS)
+    adding(module, "cf.insertnx", AtLeast(4), async |call| insert(call, Repeats::Skipped).await)
         .keys(SHOWN_KEY)
         .summary("Adds the items that a cuckoo filter does not seem to have.")
         .arguments(INSERTING)
@@ -102,39 +94,29 @@ fn declare_other_writes(module: &mut Module) {
 }
 
 fn declare_reads(module: &mut Module) {
-    module
-        .command("cf.exists", Exactly(3), exists)
-        .flags(READS)
+    reading(module, "cf.exists", Exactly(3), exists)
         .summary("Tells whether an item may be in a cuckoo filter.")
         .arguments("key:key item:string")
         .complexity(LOOKING);
-    module
-        .command("cf.mexists", AtLeast(3), exist)
-        .flags(READS)
+    reading(module, "cf.mexists", AtLeast(3), exist)
         .summary("Tells for each item whether it may be in a cuckoo filter.")
         .arguments("key:key item:string...")
         .complexity(LOOKING);
-    module
-        .command("cf.count", Exactly(3), count)
-        .flags(READS)
+    reading(module, "cf.count", Exactly(3), count)
         .summary("Estimates how often an item is in a cuckoo filter.")
         .arguments("key:key item:string")
         .complexity(LOOKING);
-    module
-        .command("cf.info", Exactly(2), info)
-        .flags(READS | Flags::FAST)
+    reading(module, "cf.info", Exactly(2), info)
+        .flags(Flags::FAST)
         .summary("Describes a cuckoo filter.")
         .arguments("key:key")
         .complexity("O(S) for S sub-filters");
-    module
-        .command("cf.debug", Exactly(2), debug)
-        .flags(READS | Flags::FAST)
+    reading(module, "cf.debug", Exactly(2), debug)
+        .flags(Flags::FAST)
         .summary("Describes a cuckoo filter in one line.")
         .arguments("key:key")
         .complexity("O(S) for S sub-filters");
-    module
-        .command("cf.scandump", Exactly(3), scan_dump)
-        .flags(READS)
+    reading(module, "cf.scandump", Exactly(3), scan_dump)
         .summary("Returns the next chunk of a cuckoo filter.")
         .arguments("key:key iterator:integer")
         .complexity("O(1) for a chunk of up to 1 MiB");

@@ -8,13 +8,10 @@ mod t_digest;
 mod top_k;
 mod words;
 
-use ferrokit_module::{Access, Categories, Flags, Keys, Module};
+use ferrokit_module::{Access, Arity, Call, Categories, Declaration, Flags, Keys, Module, Outcome};
 
-/// A command that reads only its first argument.
-const READS: Flags = Flags::READONLY.union(Flags::LOCKS_ITSELF).union(Flags::COMBINES);
 /// A command that changes only its first argument.
 const CHANGES: Flags = Flags::WRITE.union(Flags::LOCKS_ITSELF).union(Flags::COMBINES);
-const ADDS: Flags = CHANGES.union(Flags::DENYOOM);
 const CREATES: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::LOCKS_ITSELF);
 /// A command that the server runs in a transaction.
 const TRANSACTS: Flags = Flags::WRITE.union(Flags::DENYOOM);
@@ -30,9 +27,6 @@ pub(crate) fn declare(module: &mut Module) {
         commands(module);
         for (declaration, _) in &mut module.commands[first..] {
             declaration.group(group).categories(category);
-            if declaration.flags.contains(Flags::READONLY) {
-                declaration.keys(Keys::at(1, Access::READ));
-            }
         }
     };
     declare(bloom::declare, "bf", Categories::BLOOM);
@@ -40,4 +34,25 @@ pub(crate) fn declare(module: &mut Module) {
     declare(count_min::declare, "cms", Categories::CMS);
     declare(top_k::declare, "topk", Categories::TOPK);
     declare(t_digest::declare, "tdigest", Categories::TDIGEST);
+}
+
+/// Declares a command that reads only its first argument.
+fn reading<'m>(
+    module: &'m mut Module,
+    name: &'static str,
+    arity: Arity,
+    handler: impl AsyncFn(&mut Call<'_>) -> Outcome + Send + Sync + 'static,
+) -> &'m mut Declaration {
+    let flags = Flags::READONLY | Flags::LOCKS_ITSELF | Flags::COMBINES;
+    module.command(name, arity, handler).flags(flags).keys(Keys::at(1, Access::READ))
+}
+
+/// Declares a command that adds only to its first argument.
+fn adding<'m>(
+    module: &'m mut Module,
+    name: &'static str,
+    arity: Arity,
+    handler: impl AsyncFn(&mut Call<'_>) -> Outcome + Send + Sync + 'static,
+) -> &'m mut Declaration {
+    module.command(name, arity, handler).flags(CHANGES | Flags::DENYOOM)
 }

@@ -8,7 +8,7 @@ use ferrokit_module::{
 use smallvec::SmallVec;
 
 use super::words::{float, integer};
-use super::{ADDS, CHANGED_KEY, CREATES, NEW_KEY, READS, TRANSACTS};
+use super::{CHANGED_KEY, CREATES, NEW_KEY, TRANSACTS, adding, reading};
 use crate::errors::{NO_COMPRESSION, NO_DIGESTS};
 use crate::t_digest::{self, DEFAULT_COMPRESSION, Distribution, Info, MergeOptions};
 
@@ -100,9 +100,7 @@ fn declare_writes(module: &mut Module) {
         .summary("Drops the observations of a t-digest.")
         .arguments("key:key")
         .complexity("O(1)");
-    module
-        .command("tdigest.add", AtLeast(3), add)
-        .flags(ADDS)
+    adding(module, "tdigest.add", AtLeast(3), add)
         .keys(Keys::at(1, Access::RW | Access::INSERT))
         .summary("Adds observations to a t-digest.")
         .arguments("key:key value:double...")
@@ -122,34 +120,26 @@ fn declare_writes(module: &mut Module) {
 
 fn declare_reads(module: &mut Module) {
     for (name, arguments, summary, estimate) in ESTIMATES {
-        module
-            .command(name, AtLeast(3), async move |call| estimate_each(call, estimate).await)
-            .flags(READS)
+        reading(module, name, AtLeast(3), async move |call| estimate_each(call, estimate).await)
             .summary(summary)
             .arguments(arguments)
             .complexity(ESTIMATING);
     }
-    module
-        .command("tdigest.trimmed_mean", Exactly(4), trimmed_mean)
-        .flags(READS)
+    reading(module, "tdigest.trimmed_mean", Exactly(4), trimmed_mean)
         .summary("Estimates the mean of the observations between two quantiles of a t-digest.")
         .arguments("key:key low_cut_quantile:double high_cut_quantile:double")
         .complexity("O(C*log(C)) for the compression C");
-    module
-        .command("tdigest.min", Exactly(2), async |call| extreme(call, |info| info.min).await)
-        .flags(READS | Flags::FAST)
+    reading(module, "tdigest.min", Exactly(2), async |call| extreme(call, |info| info.min).await)
+        .flags(Flags::FAST)
         .summary("Returns the lowest observation of a t-digest.")
         .arguments("key:key")
         .complexity("O(1)");
-    module
-        .command("tdigest.max", Exactly(2), async |call| extreme(call, |info| info.max).await)
-        .flags(READS | Flags::FAST)
+    reading(module, "tdigest.max", Exactly(2), async |call| extreme(call, |info| info.max).await)
+        .flags(Flags::FAST)
         .summary("Returns the highest observation of a t-digest.")
         .arguments("key:key")
         .complexity("O(1)");
-    module
-        .command("tdigest.info", Exactly(2), info)
-        .flags(READS)
+    reading(module, "tdigest.info", Exactly(2), info)
         .summary("Describes a t-digest.")
         .arguments("key:key")
         .complexity("O(1)");

@@ -5,7 +5,7 @@ use ferrokit_module::replies::{boolean, double};
 use ferrokit_module::{Call, Command, Flags, Module, Outcome, Refusal, Result, require};
 
 use super::words::{float, integer};
-use super::{ADDS, CREATES, NEW_KEY, READS, SHOWN_KEY};
+use super::{CREATES, NEW_KEY, SHOWN_KEY, adding, reading};
 use crate::errors::{TOP_K_COUNT, TOP_K_DECAY, TOP_K_DEPTH, TOP_K_INCREMENT, TOP_K_WIDTH};
 use crate::top_k::{self, INCREMENT_MAX, Options, Reader, Writer};
 
@@ -19,43 +19,32 @@ pub(super) fn declare(module: &mut Module) {
         .summary("Makes a sketch that keeps the most frequent items.")
         .arguments("key:key topk:integer [settings{width:integer depth:integer decay:double}]")
         .complexity("O(1)");
-    module
-        .command("topk.add", AtLeast(3), add)
-        .flags(ADDS)
+    adding(module, "topk.add", AtLeast(3), add)
         .keys(SHOWN_KEY)
         .summary("Counts items in a top-k sketch, and returns those that they push out.")
         .arguments("key:key item:string...")
         .complexity("O(D+log(K)) for each item, with the depth D");
-    module
-        .command("topk.incrby", AtLeast(4), increment)
-        .flags(ADDS)
+    adding(module, "topk.incrby", AtLeast(4), increment)
         .keys(SHOWN_KEY)
         .summary(
             "Raises the counts of items in a top-k sketch, and returns those that they push out.",
         )
         .arguments("key:key items{item:string increment:integer}...")
         .complexity("At most O(D*I+log(K)) for each item, with the depth D and the increment I");
-    module
-        .command("topk.query", AtLeast(3), query)
-        .flags(READS)
+    reading(module, "topk.query", AtLeast(3), query)
         .summary("Tells for each item whether it is among the top k.")
         .arguments("key:key item:string...")
         .complexity("O(1) for each item");
-    module
-        .command("topk.count", AtLeast(3), count)
-        .flags(READS)
+    reading(module, "topk.count", AtLeast(3), count)
         .summary("Estimates the counts of items in a top-k sketch.")
         .arguments("key:key item:string...")
         .complexity("O(D) for each item, with the depth D");
-    module
-        .command("topk.list", AtLeast(2), list)
-        .flags(READS)
+    reading(module, "topk.list", AtLeast(2), list)
         .summary("Lists the top k items, the most frequent first.")
         .arguments("key:key [withcount=WITHCOUNT]")
         .complexity("O(K*log(K))");
-    module
-        .command("topk.info", Exactly(2), info)
-        .flags(READS | Flags::FAST)
+    reading(module, "topk.info", Exactly(2), info)
+        .flags(Flags::FAST)
         .summary("Describes a top-k sketch.")
         .arguments("key:key")
         .complexity("O(1)");

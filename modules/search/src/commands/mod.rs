@@ -26,9 +26,8 @@ fn local<'m>(
     arity: Arity,
     handler: impl AsyncFn(&mut Call<'_>) -> Outcome + Send + Sync + 'static,
 ) -> &'m mut Declaration {
-    let command =
-        module.command(name, arity, handler).categories(Categories::SEARCH).group("search");
-    command.flags(Flags::LOCKS_ITSELF | Flags::CHECKS_ACCESS).since("1.0.0")
+    let command = module.command(name, arity, handler).categories(Categories::SEARCH);
+    command.flags(Flags::LOCKS_ITSELF | Flags::CHECKS_ACCESS)
 }
 
 fn read<'m>(
@@ -61,6 +60,10 @@ pub(crate) fn declare(module: &mut Module) {
     declare_queries(module);
     declare_documents(module);
     declare_subcommands(module);
+    for (declaration, _) in &mut module.commands {
+        declaration.since.get_or_insert("1.0.0");
+        declaration.group("search");
+    }
 }
 
 fn declare_indexes(module: &mut Module) {
@@ -282,12 +285,7 @@ fn declare_subcommands(module: &mut Module) {
         ("ft.debug", "Shows the inner state of an index."),
         ("ft.config", "Reads and changes the parameters of the search module."),
     ] {
-        module
-            .container(name)
-            .group("search")
-            .summary(summary)
-            .since("1.0.0")
-            .complexity("Depends on the subcommand");
+        module.container(name).summary(summary).complexity("Depends on the subcommand");
     }
     local(module, "ft.cursor|read", AtLeast(4), queries::read_cursor)
         .flags(Flags::READONLY)
