@@ -66,11 +66,6 @@ pub(super) fn remainder(left: &Value, right: &Value) -> Result<Value> {
     }
 }
 
-/// `+operand` or `-operand`.
-pub(super) fn signed(operand: &Value, sign: i64) -> Result<Value> {
-    multiply(operand, &Integer(sign))
-}
-
 #[inline]
 pub(super) fn of_floats(
     left: &Value,

@@ -14,10 +14,6 @@ pub(super) fn id(_: &mut dyn Graph, arguments: &[Value]) -> Result<Value> {
     }
 }
 
-pub(super) fn labels(graph: &mut dyn Graph, arguments: &[Value]) -> Result<Value> {
-    label_list(graph, expect::node(&arguments[0])?)
-}
-
 pub(super) fn has_labels(graph: &mut dyn Graph, arguments: &[Value]) -> Result<Value> {
     let node = expect::node(&arguments[0])?;
     let names = arguments[1].as_list().ok_or_else(|| arguments[1].mismatch("List"))?;
@@ -50,14 +46,6 @@ pub(super) fn properties(graph: &mut dyn Graph, arguments: &[Value]) -> Result<V
     }
 }
 
-pub(super) fn indegree(graph: &mut dyn Graph, arguments: &[Value]) -> Result<Value> {
-    degree(graph, Side::Incoming, arguments)
-}
-
-pub(super) fn outdegree(graph: &mut dyn Graph, arguments: &[Value]) -> Result<Value> {
-    degree(graph, Side::Outgoing, arguments)
-}
-
 pub(super) fn nodes(graph: &mut dyn Graph, arguments: &[Value]) -> Result<Value> {
     Value::from_iter(expect::path(&arguments[0])?.nodes.iter().copied()).checked(graph)
 }
@@ -82,7 +70,7 @@ pub(super) fn property_map(graph: &mut dyn Graph, entity: Entity) -> Result<Valu
 }
 
 /// The node may be followed by types, or by one list of types.
-fn degree(graph: &mut dyn Graph, side: Side, arguments: &[Value]) -> Result<Value> {
+pub(super) fn degree(graph: &mut dyn Graph, side: Side, arguments: &[Value]) -> Result<Value> {
     let hop = Hop { node: expect::node(&arguments[0])?, side, kind: None, neighbour: None };
     let names = match &arguments[1..] {
         [] => return Ok(Value::Integer(graph.degree(hop)? as i64)),

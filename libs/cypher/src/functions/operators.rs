@@ -49,8 +49,8 @@ impl UnaryOperator {
     pub fn apply(self, operand: &Value) -> Result<Value> {
         match self {
             Self::Not => Ok(operand.truth()?.map(|truth| !truth).into()),
-            Self::Minus => arithmetic::signed(operand, -1),
-            Self::Plus => arithmetic::signed(operand, 1),
+            Self::Minus => arithmetic::multiply(operand, &Value::Integer(-1)),
+            Self::Plus => arithmetic::multiply(operand, &Value::Integer(1)),
             Self::IsNull => Ok(operand.is_null().into()),
             Self::IsNotNull => Ok((!operand.is_null()).into()),
         }

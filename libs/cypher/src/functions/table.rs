@@ -10,6 +10,7 @@ use super::{
     Accumulator, Aggregate, Function, arithmetic, entities, expect, geometry, json, lists, numbers,
     regexes, strings,
 };
+use crate::graph::Side;
 use crate::value::TemporalKind::{Date, DateTime, LocalDateTime, LocalTime, Time};
 use crate::{Graph, Result, Value};
 
@@ -66,13 +67,13 @@ pub static FUNCTIONS: &[Function] = &[
     strict!("toStringList", 1..=1, |graph, it| Target::String.convert_list(graph, &it[0])),
     // Nodes, edges and paths
     strict!("id", 1..=1, entities::id),
-    strict!("labels", 1..=1, entities::labels),
+    strict!("labels", 1..=1, |graph, it| entities::label_list(graph, expect::node(&it[0])?)),
     strict!("hasLabels", 2..=2, entities::has_labels),
     strict!("type", 1..=1, entities::kind),
     strict!("keys", 1..=1, entities::keys),
     strict!("properties", 1..=1, entities::properties),
-    strict!("indegree", 1..=usize::MAX, entities::indegree),
-    strict!("outdegree", 1..=usize::MAX, entities::outdegree),
+    strict!("indegree", 1..=usize::MAX, |graph, it| entities::degree(graph, Side::Incoming, it)),
+    strict!("outdegree", 1..=usize::MAX, |graph, it| entities::degree(graph, Side::Outgoing, it)),
     strict!("startNode", 1..=1, |_, it| Ok(expect::edge(&it[0])?.source.into())),
     strict!("endNode", 1..=1, |_, it| Ok(expect::edge(&it[0])?.target.into())),
     strict!("nodes", 1..=1, entities::nodes),

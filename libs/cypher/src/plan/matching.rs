@@ -159,8 +159,7 @@ impl Matching<'_, '_> {
         let name = match access.method {
             Method::Scan(_) if label.is_none() => "All Node Scan",
             Method::Scan(_) => "Node By Label Scan",
-            Method::Given(_) | Method::Id(_) => "NodeByIdSeek",
-            Method::IdRange(None, _) => "NodeByIdSeek",
+            Method::Given(_) | Method::Id(_) | Method::IdRange(None, _) => "NodeByIdSeek",
             Method::IdRange(..) => "Node By Label and ID Scan",
             Method::Any(_) | Method::Index { .. } => "Node By Index Scan",
         };

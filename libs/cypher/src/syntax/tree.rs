@@ -79,7 +79,7 @@ pub struct Call {
     pub filter: Option<Expression>,
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Projection {
     pub is_distinct: bool,
     /// A `*` that is not spelled out yet.

@@ -167,14 +167,7 @@ fn return_last_call(clauses: &mut Vec<Clause>) {
         return;
     }
     let items = call.yields.iter().map(|(_, variable)| item_of(variable.clone())).collect();
-    clauses.push(Clause::Return(Projection {
-        is_distinct: false,
-        has_star: false,
-        items,
-        order: Vec::new(),
-        skip: None,
-        limit: None,
-    }));
+    clauses.push(Clause::Return(Projection { items, ..Projection::default() }));
 }
 
 fn check_last(clause: &Clause) -> Result<()> {
