@@ -1,7 +1,8 @@
 //! The list of the segments of a saved index.
 
-use std::io::{self, Read};
+use std::io;
 
+use ferrokit_primitives::Fields;
 use roaring::RoaringBitmap;
 
 use crate::error::{Error, Result};
@@ -40,28 +41,22 @@ impl Manifest {
         match checked {
             None => Err(Error::Damaged("the manifest has a wrong checksum")),
             Some(([VERSION, body @ ..], _)) => {
-                Self::read(body).map_err(|_| Error::Damaged("the manifest is malformed"))
+                Self::read(Fields(body)).ok_or(Error::Damaged("the manifest is malformed"))
             }
             Some(_) => Err(Error::Damaged("the manifest has an unknown version")),
         }
     }
 
-    fn read(mut input: &[u8]) -> io::Result<Self> {
-        let total_length = u64::from_le_bytes(take(&mut input)?);
+    fn read(mut input: Fields<'_>) -> Option<Self> {
+        let total_length = input.u64()?;
         let mut entries = Vec::new();
         while !input.is_empty() {
             entries.push(Entry {
-                file: u64::from_le_bytes(take(&mut input)?),
-                checksum: u32::from_le_bytes(take(&mut input)?),
-                deleted: RoaringBitmap::deserialize_from(&mut input)?,
+                file: input.u64()?,
+                checksum: input.u32()?,
+                deleted: RoaringBitmap::deserialize_from(&mut input.0).ok()?,
             });
         }
-        Ok(Self { total_length, entries })
+        Some(Self { total_length, entries })
     }
-}
-
-fn take<const N: usize>(input: &mut &[u8]) -> io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    input.read_exact(&mut bytes)?;
-    Ok(bytes)
 }

@@ -57,20 +57,17 @@ impl Collector for Ids {
     }
 }
 
-#[derive(Default)]
-pub(super) struct Hits(Vec<Hit>);
-
-impl Collector for Hits {
-    type Outcome = Vec<Hit>;
+impl Collector for Vec<Hit> {
+    type Outcome = Self;
 
     fn add(&mut self, hit: Hit) {
-        self.0.push(hit);
+        self.push(hit);
     }
 
-    fn finish(mut self) -> Vec<Hit> {
+    fn finish(mut self) -> Self {
         // The stable sort only has to merge the runs of the parts.
-        self.0.sort_by_key(|hit| hit.id);
-        self.0
+        self.sort_by_key(|hit| hit.id);
+        self
     }
 }
 

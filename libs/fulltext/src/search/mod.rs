@@ -12,7 +12,7 @@ mod spelling;
 
 use std::collections::BTreeSet;
 
-use collect::{Best, Collector, Hits, Ids};
+use collect::{Best, Collector, Ids};
 pub use collect::{Hit, Top};
 use cursor::Cursor;
 use disjunction::Disjunction;
@@ -50,7 +50,7 @@ impl Snapshot {
         options: &Options,
         filter: Option<&'a RoaringBitmap>,
     ) -> Task<'a, Result<Vec<Hit>>> {
-        Task::new(self.search(query, *options, filter, Hits::default()))
+        Task::new(self.search(query, *options, filter, Vec::new()))
     }
 
     /// The number of documents that match, and the best `count` of them.
