@@ -33,8 +33,9 @@ impl Ranked {
         f32::from_bits(flip_negative((self.0 >> 32) as i32) as u32)
     }
 
-    pub(super) fn neighbor(self) -> Neighbor {
-        Neighbor { id: self.id(), distance: self.distance() }
+    pub(super) fn nearest_first(mut all: Vec<Self>) -> Vec<Neighbor> {
+        all.sort_unstable();
+        all.into_iter().map(|it| Neighbor { id: it.id(), distance: it.distance() }).collect()
     }
 }
 
@@ -85,8 +86,6 @@ impl Nearest {
 
     /// The neighbours, nearest first.
     pub fn into_sorted(self) -> Vec<Neighbor> {
-        let mut ranked = self.heap.into_vec();
-        ranked.sort_unstable();
-        ranked.into_iter().map(Ranked::neighbor).collect()
+        Ranked::nearest_first(self.heap.into_vec())
     }
 }

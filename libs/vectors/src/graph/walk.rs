@@ -128,9 +128,7 @@ impl Walk {
 
     /// The beam, nearest first.
     pub fn nearest(&self) -> Vec<Neighbor> {
-        let mut beam = self.beam.as_slice().to_vec();
-        beam.sort_unstable();
-        beam.into_iter().map(Ranked::neighbor).collect()
+        Ranked::nearest_first(self.beam.as_slice().to_vec())
     }
 
     /// The beams of a walk that is done, from level 0 up.

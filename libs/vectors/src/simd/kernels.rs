@@ -27,29 +27,22 @@ impl Number for i32 {}
 pub(super) trait Term {
     const IS_PRODUCT: bool;
 
-    fn of<N: Number>(a: N, b: N) -> N;
+    #[inline(always)]
+    fn of<N: Number>(a: N, b: N) -> N {
+        if Self::IS_PRODUCT { a * b } else { (a - b) * (a - b) }
+    }
 }
 
 pub(super) struct Product;
 
 impl Term for Product {
     const IS_PRODUCT: bool = true;
-
-    #[inline(always)]
-    fn of<N: Number>(a: N, b: N) -> N {
-        a * b
-    }
 }
 
 pub(super) struct SquaredDifference;
 
 impl Term for SquaredDifference {
     const IS_PRODUCT: bool = false;
-
-    #[inline(always)]
-    fn of<N: Number>(a: N, b: N) -> N {
-        (a - b) * (a - b)
-    }
 }
 
 /// The sum over the first `count` numbers of two vectors.
