@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
+
+use ferrokit_primitives::lock;
 
 use crate::env::{Clock, Spawner, Timer};
 
@@ -57,14 +59,10 @@ impl Timer for SystemTimer {
 }
 
 impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// `None` if no thread can be started.
     fn add(self: &Arc<Self>, duration: Duration, waker: &Waker) -> Option<Place> {
         let deadline = self.clock.monotonic().saturating_add(duration);
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if !state.has_thread {
             let shared = Arc::clone(self);
             self.spawner.spawn("ferrokit-sleep", Box::new(move || shared.serve())).ok()?;
@@ -82,7 +80,7 @@ impl Shared {
     }
 
     fn serve(&self) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let mut has_lingered = false;
         loop {
             let now = self.clock.monotonic();
@@ -92,7 +90,7 @@ impl Shared {
                     drop(state);
                     // The other sleeps must end even if this waker panics.
                     _ = catch_unwind(AssertUnwindSafe(|| waker.wake()));
-                    state = self.state();
+                    state = lock(&self.state);
                     continue;
                 }
                 Some(first) => first.key().0 - now,
@@ -118,7 +116,7 @@ impl Future for Sleep {
             return if self.place.is_some() { Poll::Pending } else { Poll::Ready(()) };
         };
         let mut waker = cx.waker().clone();
-        let mut state = self.shared.state();
+        let mut state = lock(&self.shared.state);
         let Some(stored) = state.sleeps.get_mut(&place) else { return Poll::Ready(()) };
         std::mem::swap(stored, &mut waker);
         Poll::Pending
@@ -128,7 +126,7 @@ impl Future for Sleep {
 impl Drop for Sleep {
     fn drop(&mut self) {
         let Some(place) = self.place else { return };
-        let mut state = self.shared.state();
+        let mut state = lock(&self.shared.state);
         let waker = state.sleeps.remove(&place);
         let was_last = waker.is_some() && state.sleeps.is_empty();
         drop(state);
@@ -180,7 +178,7 @@ mod tests {
             assert_eq!(*spawner.1.lock().unwrap(), threads);
             drop(long);
             let before = clock.monotonic();
-            while timer.0.state().has_thread {
+            while lock(&timer.0.state).has_thread {
                 assert!(clock.monotonic() - before < HOUR / 60, "the thread does not end");
                 std::thread::yield_now();
             }

@@ -4,7 +4,7 @@
 //! options demand. The engine also starts and stops the upkeep job.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use ferrokit_engine::{
     Bulk, Capabilities, Changes, Checkpoint, CommitTicket, Completion, Durability, EditBatch,
@@ -13,6 +13,7 @@ use ferrokit_engine::{
     Snapshots, Span, Stats, SweepCursor, Swept, Transactions, UnixMillis, Update, WriteBatch,
     WriteOptions, Written,
 };
+use ferrokit_primitives::lock;
 use ferrokit_storage::{Host, JobHandle, Progress};
 
 use crate::config::HybridLogConfig;
@@ -142,14 +143,10 @@ impl HybridLogEngine {
     #[inline]
     fn wake_upkeep(&self) {
         if self.store.take_upkeep_wanted()
-            && let Some(job) = &*self.lock_upkeep()
+            && let Some(job) = &*lock(&self.upkeep)
         {
             job.wake();
         }
-    }
-
-    fn lock_upkeep(&self) -> MutexGuard<'_, Option<Arc<JobHandle>>> {
-        self.upkeep.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Turns a write's outcome into the caller's result, and wakes the upkeep job if it has work.
@@ -294,7 +291,7 @@ impl HybridLogEngine {
 impl Drop for HybridLogEngine {
     fn drop(&mut self) {
         // The upkeep job finishes its current step, and then touches no file any more.
-        if let Some(job) = self.lock_upkeep().take() {
+        if let Some(job) = lock(&self.upkeep).take() {
             job.stop();
         }
     }
@@ -549,7 +546,7 @@ impl KvEngine for HybridLogEngine {
         self.closed.store(true, Ordering::Release);
         let Some(tiers) = &self.store.tiers else {
             // Dropping the handle stops the upkeep job.
-            drop(self.lock_upkeep().take());
+            drop(lock(&self.upkeep).take());
             return Op::ok(());
         };
         let Some(core) = tiers.core() else { return Op::ok(()) };
@@ -560,7 +557,7 @@ impl KvEngine for HybridLogEngine {
                 // A last checkpoint saves the next open the replay.
                 false => self.store.take_last_checkpoint().await,
             };
-            let job = self.lock_upkeep().take();
+            let job = lock(&self.upkeep).take();
             if let Some(job) = job {
                 job.stop();
             }

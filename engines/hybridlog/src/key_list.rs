@@ -11,8 +11,9 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use ferrokit_primitives::lock;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::index::entry::KeyHash;
@@ -165,7 +166,7 @@ impl KeyList {
     /// Ends the learning, and returns the number of keys. Returns `None` unless the state is
     /// `Learned`.
     pub(crate) fn complete(&self) -> Option<u64> {
-        let mut keys = self.lock();
+        let mut keys = lock(&self.keys);
         let keys = keys.as_mut().filter(|keys| keys.state() == ListState::Learned)?;
         keys.learning = None;
         self.note_size(keys);
@@ -174,7 +175,7 @@ impl KeyList {
 
     /// Drops the list. Returns the number of keys that it had.
     pub(crate) fn drop_keys(&self) -> u64 {
-        let mut keys = self.lock();
+        let mut keys = lock(&self.keys);
         self.is_on.store(false, Ordering::Relaxed);
         self.set_size(0);
         let dropped = keys.take();
@@ -189,7 +190,7 @@ impl KeyList {
     }
 
     pub(crate) fn state(&self) -> ListState {
-        self.lock().as_ref().map_or(ListState::Dropped, Keys::state)
+        lock(&self.keys).as_ref().map_or(ListState::Dropped, Keys::state)
     }
 
     /// The keys that the list holds in memory.
@@ -206,7 +207,7 @@ impl KeyList {
 
     /// Records that a key is present or absent from now on.
     pub(crate) fn set(&self, key: ListedKey, is_present: bool) {
-        let mut keys = self.lock();
+        let mut keys = lock(&self.keys);
         let Some(keys) = keys.as_mut() else { return };
         if is_present {
             Arc::make_mut(&mut keys.present).insert(key);
@@ -225,7 +226,7 @@ impl KeyList {
         positions: RangeInclusive<u32>,
         found: impl Iterator<Item = ListedKey>,
     ) {
-        let mut keys = self.lock();
+        let mut keys = lock(&self.keys);
         let Some(keys) = keys.as_mut() else { return };
         let Some(learning) = &mut keys.learning else { return };
         if u32::try_from(learning.position).is_ok_and(|position| positions.contains(&position)) {
@@ -260,13 +261,13 @@ impl KeyList {
     }
 
     fn with_complete<T>(&self, look: impl FnOnce(&ListSnapshot) -> T) -> Option<T> {
-        let keys = self.is_on().then(|| self.lock())?;
+        let keys = self.is_on().then(|| lock(&self.keys))?;
         keys.as_ref().filter(|keys| keys.learning.is_none()).map(|keys| look(&keys.present))
     }
 
     fn begin(&self, mut keys: Keys) {
         self.note_size(&mut keys);
-        *self.lock() = Some(keys);
+        *lock(&self.keys) = Some(keys);
         self.is_on.store(true, Ordering::Relaxed);
     }
 
@@ -287,10 +288,6 @@ impl KeyList {
             total.0.fetch_add(size.wrapping_sub(self.size()), Ordering::Relaxed);
         }
         self.size.store(size, Ordering::Relaxed);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Keys>> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, ErrorKind, KeyspaceId, Result, Sequence, UnixMillis};
+use ferrokit_primitives::Fields;
 
 use crate::table::{Key, Record};
 
@@ -55,8 +56,8 @@ impl Header {
 
     pub(crate) fn decode(bytes: &[u8], file: &str) -> Result<Self> {
         let bad = |message: &'static str| Error::corruption("open", message, file, 0);
-        let mut reader = Reader::new(bytes);
-        if reader.array::<8>() != Some(MAGIC) {
+        let mut reader = Fields(bytes);
+        if reader.0.split_off(..MAGIC.len()) != Some(&MAGIC) {
             return Err(bad("not a checkpoint of the memory engine"));
         }
         let version = reader.u32().ok_or_else(|| bad("the header is cut short"))?;
@@ -116,7 +117,7 @@ pub(crate) fn encode_block(index: u64, payload: &[u8]) -> Result<Vec<u8>> {
 
 /// Length and checksum of a block's payload.
 pub(crate) fn decode_block_header(bytes: &[u8]) -> Option<(usize, u32)> {
-    let mut reader = Reader::new(bytes);
+    let mut reader = Fields(bytes);
     Some((reader.u32()? as usize, reader.u32()?))
 }
 
@@ -130,16 +131,16 @@ pub(crate) fn decode_records(
     payload: &[u8],
     mut found: impl FnMut(KeyspaceId, Key, Record),
 ) -> Option<()> {
-    let mut reader = Reader::new(payload);
-    while !reader.rest.is_empty() {
+    let mut reader = Fields(payload);
+    while !reader.is_empty() {
         let keyspace = KeyspaceId(reader.u32()?);
-        let [flags] = reader.array::<1>()?;
+        let flags = reader.u8()?;
         let key_bytes = reader.u32()? as usize;
         let value_bytes = reader.u32()? as usize;
         let sequence = Sequence(reader.u64()?);
         let expire_at = UnixMillis(reader.u64()?);
-        let key = Arc::from(reader.bytes(key_bytes)?);
-        let value = reader.bytes(value_bytes)?.into();
+        let key = Arc::from(reader.0.split_off(..key_bytes)?);
+        let value = reader.0.split_off(..value_bytes)?.into();
         let expire_at = match flags {
             0 => None,
             FLAG_EXPIRES => Some(expire_at),
@@ -148,33 +149,6 @@ pub(crate) fn decode_records(
         found(keyspace, key, Record { value, expire_at, sequence });
     }
     Some(())
-}
-
-/// Reads little-endian fields; `None` beyond the end.
-struct Reader<'b> {
-    rest: &'b [u8],
-}
-
-impl<'b> Reader<'b> {
-    fn new(bytes: &'b [u8]) -> Self {
-        Self { rest: bytes }
-    }
-
-    fn bytes(&mut self, len: usize) -> Option<&'b [u8]> {
-        self.rest.split_off(..len)
-    }
-
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.bytes(N)?.try_into().ok()
-    }
-
-    fn u32(&mut self) -> Option<u32> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    fn u64(&mut self) -> Option<u64> {
-        self.array().map(u64::from_le_bytes)
-    }
 }
 
 #[cfg(test)]

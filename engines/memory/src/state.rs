@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds, RangeTo};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 
 use ferrokit_engine::{
     Capabilities, Change, Clock, Delta, Durability, Entry, Error, ErrorKind, Isolation, KeyEdit,
     KeyspaceId, PartitionId, PartitionLimits, Result, Sequence, Tier, UnixMillis, Usage,
 };
+use ferrokit_primitives::lock;
 
 use crate::changes::ChangeLog;
 use crate::config::MemoryConfig;
@@ -79,7 +80,7 @@ impl LockedState {
     /// Locks the state, whether or not the engine is closed. If a visitor panics, the state is
     /// still valid: visitors run before a write changes anything.
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Locks the state of an open engine.

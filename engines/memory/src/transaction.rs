@@ -4,13 +4,14 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::ops::Bound;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use ferrokit_engine::{
     Change, CommitTicket, Delta, Direction, Entry, Error, ErrorKind, Isolation, KeyRange,
     KeyspaceId, KvRead, Op, Ordered, ReadOptions, Result, Savepoint, ScanLimits, Scanned, Seen,
     Sequence, SweepCursor, Swept, Transaction, UnixMillis, WriteOptions, Written,
 };
+use ferrokit_primitives::lock;
 
 use crate::read::{bounds, live, live_range, scan_chunk, sweep_chunk, sweep_range};
 use crate::state::{CAPABILITIES, State, View, ViewGuard, wake};
@@ -89,7 +90,7 @@ impl MemoryTransaction {
 
     fn note_key(&self, keyspace: KeyspaceId, key: &[u8]) -> Result<()> {
         if self.isolation == Isolation::Serializable {
-            let mut reads = self.reads.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut reads = lock(&self.reads);
             let keys = reads.keys.entry(keyspace).or_default();
             if keys.len() >= MAX_READ_SET {
                 return Err(read_set_full());
@@ -101,7 +102,7 @@ impl MemoryTransaction {
 
     fn note_range(&self, keyspace: KeyspaceId, range: KeyRange) -> Result<()> {
         if self.isolation == Isolation::Serializable {
-            let mut reads = self.reads.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut reads = lock(&self.reads);
             if reads.ranges.len() >= MAX_READ_SET {
                 return Err(read_set_full());
             }
@@ -189,7 +190,7 @@ impl MemoryTransaction {
                 return Err(conflict("a key it writes was written meanwhile").with_key(key));
             }
         }
-        let reads = self.reads.lock().unwrap_or_else(PoisonError::into_inner);
+        let reads = lock(&self.reads);
         for (keyspace, keys) in &reads.keys {
             if let Some(key) =
                 keys.iter().find(|key| conflicts.key_changed(*keyspace, key, self.began()))

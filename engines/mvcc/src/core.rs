@@ -4,12 +4,13 @@
 //! resolver is never held across a wait or a call of the inner engine.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use ferrokit_engine::{
     Capabilities, CommitTicket, Completion, Durability, Entry, Error, ErrorKind, KeyspaceId,
     KvEngine, Op, ReadOptions, Result, UnixMillis, WriteOptions,
 };
+use ferrokit_primitives::lock;
 
 use crate::gate::{Gate, Pass};
 use crate::image::{Image, Version};
@@ -81,7 +82,7 @@ impl Core {
     /// The resolver for its `*_unindexed` methods. Any other needs the backlog indexed.
     #[inline]
     pub(crate) fn resolver_with_backlog(&self) -> MutexGuard<'_, Resolver> {
-        self.resolver.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.resolver.0)
     }
 
     pub(crate) async fn lock(&self, indexes: Indexes) -> Result<Access<'_>> {

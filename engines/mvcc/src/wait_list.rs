@@ -1,7 +1,9 @@
 //! [`WaitList`]: tasks that wait for a change of some state.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::task::{Context, Poll, Waker};
+
+use ferrokit_primitives::lock;
 
 /// The wakers of waiting tasks. Every change wakes them all, and each checks the state again.
 #[derive(Default)]
@@ -23,7 +25,7 @@ impl WaitList {
     }
 
     fn register(&self, cx: &Context<'_>) {
-        let mut wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wakers = lock(&self.wakers);
         if !wakers.iter().any(|waker| waker.will_wake(cx.waker())) {
             wakers.push(cx.waker().clone());
         }
@@ -31,7 +33,7 @@ impl WaitList {
 
     pub(crate) fn wake_all(&self) {
         let wakers = {
-            let mut wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut wakers = lock(&self.wakers);
             std::mem::take(&mut *wakers)
         };
         wakers.into_iter().for_each(Waker::wake);

@@ -2,7 +2,7 @@
 
 #![deny(clippy::missing_trait_methods)]
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{
     Bulk, Capabilities, Changes, Checkpoint, Clock, CommitTicket, Durability, EditBatch,
@@ -11,6 +11,7 @@ use ferrokit_engine::{
     Stats, SweepCursor, Swept, Transactions, UnixMillis, Update, Usage, VisitCandidate, WriteBatch,
     WriteOptions, Written,
 };
+use ferrokit_primitives::lock;
 use ferrokit_storage::DirLock;
 
 use super::STAT_NAME;
@@ -171,7 +172,7 @@ impl KvEngine for ReadOnly {
     /// The inner engine is only dropped. It has nothing to save, and would wait for its jobs.
     fn close(&self) -> Op<'_, ()> {
         self.mark_closed();
-        *self.own.lock.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *lock(&self.own.lock) = None;
         Op::ok(())
     }
 

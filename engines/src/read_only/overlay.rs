@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::lock;
 use ferrokit_storage::{BootId, DirEntry, DirLock, File, Fs, OpenMode};
 
 use super::overlay_file::{Budget, Content, OverlayFile};
@@ -32,10 +33,6 @@ enum Name {
 impl Overlay {
     pub(super) fn new(base: Arc<dyn Fs>, memory_bytes: u64) -> Self {
         Self { base, budget: Arc::new(Budget::new(memory_bytes)), names: Mutex::default() }
-    }
-
-    fn names(&self) -> MutexGuard<'_, Names> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn has(&self, names: &Names, path: &str) -> Result<bool> {
@@ -98,7 +95,7 @@ impl Fs for Overlay {
     }
 
     fn open(&self, path: &str, mode: OpenMode) -> Result<Arc<dyn File>> {
-        let names = &mut *self.names();
+        let names = &mut *lock(&self.names);
         let creates = match mode {
             OpenMode::Read | OpenMode::ReadWrite => false,
             OpenMode::CreateNew => true,
@@ -118,7 +115,7 @@ impl Fs for Overlay {
     }
 
     fn create_dir_all(&self, path: &str) -> Result<()> {
-        let names = &mut *self.names();
+        let names = &mut *lock(&self.names);
         for directory in Path::new(path).ancestors().filter_map(Path::to_str) {
             if directory.is_empty() || self.has(names, directory)? {
                 break;
@@ -129,7 +126,7 @@ impl Fs for Overlay {
     }
 
     fn list(&self, path: &str) -> Result<Vec<DirEntry>> {
-        let names = self.names();
+        let names = lock(&self.names);
         let mut entries = match find(&names, path) {
             None => self.base.list(path)?,
             Some(Name::Directory) => Vec::new(),
@@ -151,11 +148,11 @@ impl Fs for Overlay {
     }
 
     fn exists(&self, path: &str) -> Result<bool> {
-        self.has(&self.names(), path)
+        self.has(&lock(&self.names), path)
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<()> {
-        let names = &mut *self.names();
+        let names = &mut *lock(&self.names);
         let content = self.content(names, from)?;
         names.insert(from.into(), Name::Removed);
         names.insert(to.into(), Name::File(content));
@@ -163,13 +160,13 @@ impl Fs for Overlay {
     }
 
     fn hard_link(&self, from: &str, to: &str) -> Result<()> {
-        let names = &mut *self.names();
+        let names = &mut *lock(&self.names);
         let content = self.content(names, from)?;
         self.add(names, to, &content)
     }
 
     fn remove_file(&self, path: &str) -> Result<()> {
-        let names = &mut *self.names();
+        let names = &mut *lock(&self.names);
         if !self.has(names, path)? {
             return Err(failed(io::ErrorKind::NotFound, path));
         }
@@ -178,7 +175,7 @@ impl Fs for Overlay {
     }
 
     fn remove_dir_all(&self, path: &str) -> Result<()> {
-        let mut names = self.names();
+        let mut names = lock(&self.names);
         names.retain(|name, _| !name.starts_with(path));
         names.insert(path.into(), Name::Removed);
         Ok(())

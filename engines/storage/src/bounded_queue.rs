@@ -13,6 +13,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use ferrokit_engine::{Op, Result};
+use ferrokit_primitives::lock;
 
 use crate::completion::Completion;
 
@@ -149,7 +150,7 @@ impl<I: Send + 'static> BoundedQueue<I> {
 impl<I> BoundedQueue<I> {
     fn lock(&self) -> MutexGuard<'_, State<I>> {
         // Nothing under the lock panics half-way.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

@@ -6,10 +6,11 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::lock;
 
 enum State<T> {
     /// No result yet, and no task is waiting.
@@ -27,7 +28,7 @@ struct Slot<T>(Mutex<State<T>>);
 impl<T> Slot<T> {
     fn lock(&self) -> MutexGuard<'_, State<T>> {
         // No code runs under the lock that could panic half-way.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -16,9 +16,10 @@
 //! Records, data structures and maintenance jobs are the engine's own.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use ferrokit_engine::{CommitTicket, Completion, Durability, Error, ErrorKind, Op, Result};
+use ferrokit_primitives::lock;
 
 use crate::fs::DirLock;
 use crate::log::{Appended, Log};
@@ -324,7 +325,7 @@ impl DurableCore {
     pub async fn finish_close(&self) -> Result<()> {
         self.phase.store(CLOSED, Ordering::Release);
         self.progress.notify();
-        if self.lock().is_none() {
+        if lock(&self.directory_lock).is_none() {
             return Ok(());
         }
         let closed = self.log.close().await;
@@ -336,11 +337,7 @@ impl DurableCore {
     /// end first, because another process may own the files from then on.
     pub fn release_directory(&self) {
         self.log.stop_writing();
-        *self.lock() = None;
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<Box<dyn DirLock>>> {
-        self.directory_lock.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.directory_lock) = None;
     }
 }
 

@@ -1,8 +1,10 @@
 //! [`Notify`]: an async notification of state changes.
 
 use std::future::poll_fn;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::task::{Poll, Waker};
+
+use ferrokit_primitives::lock;
 
 /// Wakes all waiting tasks. A task takes a [`ticket`](Self::ticket) and checks its condition. If
 /// the condition is false, it awaits [`changed`](Self::changed) with that ticket. No change in
@@ -21,13 +23,13 @@ struct State {
 impl Notify {
     /// Returns the current generation, to pass to [`changed`](Self::changed).
     pub fn ticket(&self) -> u64 {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).generation
+        lock(&self.state).generation
     }
 
     /// Wakes all waiting tasks.
     pub fn notify(&self) {
         let waiting = {
-            let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = lock(&self.state);
             state.generation += 1;
             std::mem::take(&mut state.waiting)
         };
@@ -39,7 +41,7 @@ impl Notify {
     /// Completes once [`notify`](Self::notify) was called after `ticket` was taken.
     pub async fn changed(&self, ticket: u64) {
         poll_fn(|cx| {
-            let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = lock(&self.state);
             if state.generation != ticket {
                 return Poll::Ready(());
             }

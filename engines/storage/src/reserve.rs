@@ -10,9 +10,10 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::lock;
 
 use crate::atomic_file::join;
 use crate::fs::{File, Fs, OpenMode};
@@ -78,7 +79,7 @@ impl Reserve {
         if let Some(file) = reserve.open_file()? {
             let bytes = file.len()?;
             reserve.goal_bytes.store(bytes.max(RESERVE_BYTES_MIN), Ordering::Relaxed);
-            *reserve.lock() = Held { file: Some(file), bytes };
+            *lock(&reserve.held) = Held { file: Some(file), bytes };
         }
         reserve.refill();
         Ok(Arc::new(reserve))
@@ -89,10 +90,6 @@ impl Reserve {
             Err(error) if error.kind() == ErrorKind::OutOfSpace => Ok(None),
             opened => opened.map(Some),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Held> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets how much is to be set aside, at least [`RESERVE_BYTES_MIN`]. The next
@@ -125,7 +122,7 @@ impl Reserve {
     /// Whether the reserve and the free space of the device together have so many bytes. `true` if
     /// the free space is not known. Blocks.
     pub fn has_with_free(&self, bytes: u64) -> bool {
-        let held = self.lock();
+        let held = lock(&self.held);
         let missing = bytes.saturating_sub(held.bytes);
         missing == 0 || self.free_bytes().is_none_or(|free| free >= missing)
     }
@@ -146,13 +143,13 @@ impl Reserve {
     /// The bytes that work which frees space can use: those of the reserve and the free ones of the
     /// device. `None` if the free space is not known. Blocks.
     pub fn usable_bytes(&self) -> Option<u64> {
-        let held = self.lock();
+        let held = lock(&self.held);
         self.free_bytes().map(|free| free.saturating_add(held.bytes))
     }
 
     /// Gives back what the reserve has beyond its goal. Blocks.
     pub(crate) fn shrink(&self) {
-        let mut held = self.lock();
+        let mut held = lock(&self.held);
         let bytes = held.bytes.min(self.goal_bytes());
         if let Err(error) = self.resize(&mut held, bytes) {
             tracing::debug!(%error, "the reserve of space could not shrink");
@@ -180,7 +177,7 @@ impl Reserve {
     /// As [`refill`](Self::refill), but calls `make_room` before the device counts as full.
     /// `make_room` returns whether it freed any space.
     pub(crate) fn refill_after(&self, mut make_room: impl FnMut() -> bool) -> bool {
-        let mut held = self.lock();
+        let mut held = lock(&self.held);
         if self.loans.load(Ordering::SeqCst) > 0 && held.bytes < self.goal_bytes() {
             return false;
         }
@@ -242,7 +239,7 @@ impl Reserve {
     }
 
     fn release_down_to(&self, kept: u64, bytes: u64) -> bool {
-        let mut held = self.lock();
+        let mut held = lock(&self.held);
         if held.bytes <= kept {
             return false;
         }

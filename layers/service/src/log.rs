@@ -4,9 +4,10 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{Error, Result};
+use ferrokit_primitives::lock;
 pub use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::MakeWriter;
@@ -137,7 +138,7 @@ impl LogFile {
     /// Those of the system. The earlier file stays in use.
     pub fn reopen(&self) -> io::Result<()> {
         let file = Arc::new(append_to(&self.path, self.mode)?);
-        *self.file.lock().unwrap_or_else(PoisonError::into_inner) = file;
+        *lock(&self.file) = file;
         Ok(())
     }
 
@@ -150,7 +151,7 @@ impl LogFile {
     }
 
     fn current(&self) -> Arc<File> {
-        Arc::clone(&self.file.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&lock(&self.file))
     }
 }
 

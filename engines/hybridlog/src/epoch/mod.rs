@@ -17,8 +17,10 @@
 mod protected;
 
 use std::cell::Cell;
+use std::sync::Mutex;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Mutex, PoisonError};
+
+use ferrokit_primitives::lock;
 
 pub(crate) use protected::Protected;
 
@@ -146,7 +148,7 @@ impl Epochs {
     /// Runs `action` once all threads that are in an epoch now have left it. The action runs on a
     /// thread that has just left its epoch. Returns the epoch that must become safe.
     pub(crate) fn defer(&self, action: Action) -> u64 {
-        let mut actions = self.actions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut actions = lock(&self.actions);
         // The count rises before the epoch ends: a thread that entered earlier then either leaves
         // after it and sees the count, or left before it and need not.
         self.waiting.0.fetch_add(1, Ordering::SeqCst);

@@ -21,9 +21,10 @@ pub(crate) mod latches;
 mod shared;
 pub(crate) mod table;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::Error;
+use ferrokit_primitives::lock;
 
 use self::entry::{Control, Entry, TagBits};
 use self::table::Table;
@@ -137,7 +138,7 @@ impl HashIndex {
     /// From now on keys find room in a table that is as large as it may become: buckets without a
     /// free slot are [`shared`].
     pub(crate) fn allow_sharing(&self, guard: &Guard<'_>) {
-        let _growth = self.growth.lock().unwrap_or_else(PoisonError::into_inner);
+        let _growth = lock(&self.growth);
         self.shares.store(1, Ordering::Release);
         self.allow_sharing_in(&self.tables.load(guard).current);
     }
@@ -146,7 +147,7 @@ impl HashIndex {
     /// is growing. The caller ensures that operations are paused and that all indexed records are
     /// dead.
     pub(crate) fn begin_anew(&self) {
-        let _growth = self.growth.lock().unwrap_or_else(PoisonError::into_inner);
+        let _growth = lock(&self.growth);
         let guard = self.tables.enter();
         let tables = self.tables.load(&guard);
         let is_needed = tables.old.is_some() || self.paused.load(Ordering::Acquire) != 0;
@@ -175,7 +176,7 @@ impl HashIndex {
     /// Keeps the index from growing. Returns the table, which stays current while the guard lives.
     /// Returns `None`, and changes nothing, if the index is already growing.
     pub(crate) fn pause_growth(&self, guard: &Guard<'_>) -> Option<(Arc<Table>, GrowthPause)> {
-        let _growth = self.growth.lock().unwrap_or_else(PoisonError::into_inner);
+        let _growth = lock(&self.growth);
         let tables = self.tables.load(guard);
         if tables.old.is_some() {
             return None;
@@ -289,7 +290,7 @@ impl HashIndex {
     }
 
     fn start_growth_up_to(&self, limit: u64, guard: &Guard<'_>) -> Result<Growth, Error> {
-        let _growth = self.growth.lock().unwrap_or_else(PoisonError::into_inner);
+        let _growth = lock(&self.growth);
         let tables = self.tables.load(guard);
         if tables.old.is_some() {
             return Ok(Growth::Begun);
@@ -321,7 +322,7 @@ impl HashIndex {
             return Ok(());
         }
         if old.migrated.0.fetch_add(1, Ordering::AcqRel) + 1 == old.primaries() {
-            let _growth = self.growth.lock().unwrap_or_else(PoisonError::into_inner);
+            let _growth = lock(&self.growth);
             self.tables.replace(Tables { current: Arc::clone(&tables.current), old: None });
         }
         Ok(())

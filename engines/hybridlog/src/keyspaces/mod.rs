@@ -17,9 +17,10 @@ mod physical;
 mod trie;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{CommitTicket, Error, ErrorKind, KeyspaceId, Result};
+use ferrokit_primitives::lock;
 
 pub(crate) use self::map::{KeyspaceMap, is_id_for_partitions};
 pub(crate) use self::physical::{
@@ -122,7 +123,7 @@ impl Keyspaces {
         guard: &'g Guard<'_>,
         keyspace: KeyspaceId,
     ) -> Result<&'g PhysicalKeyspace> {
-        let _creation = self.creation.lock().unwrap_or_else(PoisonError::into_inner);
+        let _creation = lock(&self.creation);
         let current = self.keyspaces.load(guard);
         if current.get(keyspace)?.is_none() {
             let mut map = current.clone();
@@ -150,7 +151,7 @@ impl Keyspaces {
         {
             // An unused keyspace needs no pause. Its clear is logged, since the last may not be.
             let guard = self.epochs.enter();
-            let _creation = self.creation.lock().unwrap_or_else(PoisonError::into_inner);
+            let _creation = lock(&self.creation);
             if self.load(&guard).is_ok_and(|map| matches!(map.get(keyspace), Ok(None))) {
                 return Ok((None, append()?));
             }
@@ -198,7 +199,7 @@ impl Keyspaces {
         operation: &'static str,
         look: impl FnOnce() -> T,
     ) -> Result<T> {
-        let _exchange = self.exchange.lock().unwrap_or_else(PoisonError::into_inner);
+        let _exchange = lock(&self.exchange);
         let _paused = self.close(operation)?;
         Ok(look())
     }

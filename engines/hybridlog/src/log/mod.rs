@@ -21,9 +21,10 @@
 
 pub(crate) mod record;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{Error, ErrorKind};
+use ferrokit_primitives::lock;
 
 use self::record::Record;
 use crate::address::LogicalAddress;
@@ -189,7 +190,7 @@ impl RecordLog {
 
     /// Returns the number of frames that hold pages.
     pub(crate) fn used_frames(&self) -> usize {
-        self.frames + self.lendable - self.lock_free().len()
+        self.frames + self.lendable - lock(&self.free).len()
     }
 
     /// Returns the number of frames that are not withheld.
@@ -202,7 +203,7 @@ impl RecordLog {
     pub(crate) fn allow_frames(&self, frames: usize) {
         let all = self.frames + self.lendable;
         let withheld = all - frames.min(all);
-        let free = self.lock_free();
+        let free = lock(&self.free);
         let before = self.withheld.swap(withheld as u64, Ordering::AcqRel) as usize;
         // Frames are popped from the end of the list, so the withheld frames are at its start.
         for &frame in free.iter().take(withheld).skip(before) {
@@ -213,7 +214,7 @@ impl RecordLog {
 
     /// Returns how many more frames must become free for `wanted` of them to be usable.
     pub(crate) fn frames_missing(&self, wanted: usize) -> usize {
-        let free = self.lock_free().len();
+        let free = lock(&self.free).len();
         (wanted + self.withheld.load(Ordering::Acquire) as usize).saturating_sub(free)
     }
 
@@ -223,7 +224,7 @@ impl RecordLog {
         for from_end in kept..kept.saturating_add(count) {
             // Lock once per frame, so that a writer that opens a page does not wait for the whole
             // loop.
-            let free = self.lock_free();
+            let free = lock(&self.free);
             let Some(&frame) = free.iter().nth_back(from_end) else { return };
             self.give_back(frame);
         }
@@ -360,7 +361,7 @@ impl RecordLog {
     #[cold]
     fn open_page(&self, full: u64, words: usize, purpose: Purpose) -> Attempt<()> {
         let no_frames = || Err(Interrupt::NoFrames { words: words as u64 });
-        let mut free = self.lock_free();
+        let mut free = lock(&self.free);
         if self.tail_page() != full {
             return Ok(());
         }
@@ -506,7 +507,7 @@ impl RecordLog {
     fn defer_free(self: &Arc<Self>, frame: u64) -> u64 {
         let log = Arc::clone(self);
         self.epochs.defer(Box::new(move || {
-            let mut free = log.lock_free();
+            let mut free = lock(&log.free);
             if free.len() < log.withheld.load(Ordering::Acquire) as usize {
                 log.give_back(frame);
             }
@@ -525,10 +526,6 @@ impl RecordLog {
         // A large request is many records, each of which may leave the end of a page unused.
         let pages = words.div_ceil(self.page_words() as u64 / 2) as usize;
         words <= in_page || self.free_frames() >= RESERVED_FRAMES + pages
-    }
-
-    fn lock_free(&self) -> MutexGuard<'_, Vec<u64>> {
-        self.free.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

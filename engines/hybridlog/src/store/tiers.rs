@@ -3,9 +3,10 @@
 //! Operations and the upkeep job share it. State that only the upkeep job uses is in
 //! [`Upkeep`](super::upkeep::Upkeep).
 
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 
 use ferrokit_engine::{Error, ErrorKind, Result, Stats};
+use ferrokit_primitives::lock;
 use ferrokit_storage::{DurableCore, Host};
 
 use super::Store;
@@ -118,7 +119,7 @@ impl Tiers {
 
     /// How much may be mapped, and on the local disk.
     pub(crate) fn limits(&self) -> MutexGuard<'_, TierLimits> {
-        self.limits.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.limits)
     }
 
     /// Makes a request, and waits until the upkeep job has served it.

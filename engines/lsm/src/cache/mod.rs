@@ -14,9 +14,10 @@ mod values;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use crossbeam_epoch as epoch;
+use ferrokit_primitives::lock;
 
 pub(crate) use self::raw::Slot;
 use self::raw::{Region, USES_MAX};
@@ -93,7 +94,7 @@ impl BlockCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, Regions> {
-        self.regions.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.regions)
     }
 
     /// Caches a block that was fetched.

@@ -4,7 +4,9 @@
 //! read of a few bytes would decode all of it.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use ferrokit_primitives::lock;
 
 use crate::memory::budget::{Budget, Charge, Use};
 
@@ -36,11 +38,11 @@ impl ValueCache {
 
     /// Drops the values that were not read since the previous call.
     pub(crate) fn drop_unused(&self) {
-        self.lock().retain_mut(|cached| std::mem::take(&mut cached.is_used));
+        lock(&self.values).retain_mut(|cached| std::mem::take(&mut cached.is_used));
     }
 
     pub(crate) fn get(&self, place: (u64, u64)) -> Option<Arc<[u8]>> {
-        let mut values = self.lock();
+        let mut values = lock(&self.values);
         let index = values.iter().position(|cached| cached.place == place)?;
         let cached = values.remove(index)?;
         let value = Arc::clone(&cached.value);
@@ -55,7 +57,7 @@ impl ValueCache {
         budget: &Arc<Budget>,
     ) -> Arc<[u8]> {
         let _charge = budget.charge(Use::Tables, value.len() as u64);
-        let mut values = self.lock();
+        let mut values = lock(&self.values);
         values.push_front(Cached { place, value: Arc::clone(&value), is_used: true, _charge });
         let mut bytes = 0;
         let fitting = values.iter().take_while(|cached| {
@@ -65,10 +67,6 @@ impl ValueCache {
         let kept = fitting.count().clamp(1, VALUES_MAX);
         values.truncate(kept);
         value
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Cached>> {
-        self.values.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -11,10 +11,11 @@
 
 use std::ops::Bound;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::ArcSwap;
 use ferrokit_engine::Direction;
+use ferrokit_primitives::lock;
 
 use crate::records::key::{StoredKey, StoredRange, after};
 
@@ -139,7 +140,7 @@ impl EmptyRanges {
 
     #[cold]
     fn cut_out(&self, key: &[u8]) {
-        let changing = self.lock();
+        let changing = lock(&self.changing);
         let mut ranges = Vec::clone(&self.ranges.load());
         let Some(at) = position(&ranges, key) else { return };
         let whole = ranges.remove(at);
@@ -155,7 +156,7 @@ impl EmptyRanges {
 
     /// Drops all ranges.
     pub(crate) fn clear(&self) {
-        let changing = self.lock();
+        let changing = lock(&self.changing);
         self.set(&changing, Vec::new());
     }
 
@@ -168,7 +169,7 @@ impl EmptyRanges {
     /// Marks the watched parts of a range as known, if they were watched before the reader began.
     /// Returns whether there were any.
     fn confirm(&self, from: &StoredKey, to: &StoredKey, sequence: u64) -> bool {
-        let changing = self.lock();
+        let changing = lock(&self.changing);
         let mut ranges = Vec::clone(&self.ranges.load());
         let mut is_found = false;
         for range in &mut ranges {
@@ -197,7 +198,7 @@ impl EmptyRanges {
 
     /// Watches the part of a range that is not known yet. The caller holds the write lock.
     pub(crate) fn watch(&self, mut from: StoredKey, mut to: StoredKey, since: u64) {
-        let changing = self.lock();
+        let changing = lock(&self.changing);
         let mut ranges = Vec::clone(&self.ranges.load());
         for range in ranges.iter().filter(|range| range.is_known) {
             if range.from <= from && from < range.to {
@@ -218,10 +219,6 @@ impl EmptyRanges {
         let at = ranges.partition_point(|range| range.to <= from);
         ranges.insert(at, EmptyRange { from, to, since, is_known: false });
         self.set(&changing, ranges);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ()> {
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn set(&self, _: &MutexGuard<'_, ()>, ranges: Vec<EmptyRange>) {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use ferrokit_primitives::lock;
 
 use crate::records::key::StoredKey;
 
@@ -38,17 +40,13 @@ impl QueuedExpiries {
 }
 
 impl ExpiryQueue {
-    fn lock(&self) -> MutexGuard<'_, Arc<Waiting>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The queued versions. Normally there are none.
     #[inline]
     pub(crate) fn queued(&self) -> QueuedExpiries {
         if self.count.load(Ordering::Acquire) == 0 {
             return QueuedExpiries::default();
         }
-        QueuedExpiries(Some(Arc::clone(&self.lock())))
+        QueuedExpiries(Some(Arc::clone(&lock(&self.waiting))))
     }
 
     /// Queues a version, unless the queue is full.
@@ -61,7 +59,7 @@ impl ExpiryQueue {
     }
 
     pub(crate) fn first(&self) -> Option<ExpiredVersion> {
-        self.lock().first_key_value().map(|(key, sequence)| (key.clone(), *sequence))
+        lock(&self.waiting).first_key_value().map(|(key, sequence)| (key.clone(), *sequence))
     }
 
     pub(crate) fn remove(&self, (key, sequence): &ExpiredVersion) {
@@ -73,7 +71,7 @@ impl ExpiryQueue {
     }
 
     fn change(&self, change: impl FnOnce(&mut Waiting)) {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.waiting);
         // Copies the map only while a reader uses it.
         let waiting = Arc::make_mut(&mut waiting);
         change(waiting);

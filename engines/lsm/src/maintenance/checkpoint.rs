@@ -7,9 +7,10 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{CheckpointInfo, Error, ErrorKind, Result, Sequence};
+use ferrokit_primitives::lock;
 use ferrokit_storage::atomic_file::{join, try_link};
 use ferrokit_storage::{Fs, OpenMode, Progress as JobProgress, identity};
 
@@ -66,11 +67,11 @@ impl CheckpointQueue {
     }
 
     fn push(&self, request: Arc<Request>) {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner).push_back(request);
+        lock(&self.requests).push_back(request);
     }
 
     fn pop(&self) -> Option<Arc<Request>> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner).pop_front()
+        lock(&self.requests).pop_front()
     }
 }
 
@@ -88,7 +89,7 @@ pub(crate) async fn request(
     let request = Arc::new(Request { directory, base, answer: Mutex::new(None), _slot: slot });
     queue.push(Arc::clone(&request));
     tree.jobs.checkpoint.wake();
-    let answer = || request.answer.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let answer = || lock(&request.answer).take();
     tree.wait_for("lsm.checkpoint", answer).await?
 }
 
@@ -96,7 +97,7 @@ pub(crate) async fn request(
 pub(crate) fn run(tree: &Arc<Tree>, queue: &CheckpointQueue) -> JobProgress {
     let Some(request) = queue.pop() else { return JobProgress::Idle };
     let result = make(tree, &request.directory, request.base.as_deref());
-    *request.answer.lock().unwrap_or_else(PoisonError::into_inner) = Some(result);
+    *lock(&request.answer) = Some(result);
     tree.core.progress().notify();
     JobProgress::More
 }

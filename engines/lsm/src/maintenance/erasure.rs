@@ -6,10 +6,11 @@
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::task::{Context, Poll, Waker};
 
 use ferrokit_engine::{Error, ErrorKind, Op, Result};
+use ferrokit_primitives::lock;
 use ferrokit_storage::atomic_file::{join, remove_if_present, remove_temporaries_of};
 use ferrokit_storage::lost::refuse_lost_files;
 
@@ -41,8 +42,8 @@ impl Erasures {
         tree.core.check_running(OPERATION)?;
         let answer = Arc::new(OnceLock::new());
         let work = Op::pending(erase(Arc::clone(tree), Arc::clone(schedule)));
-        self.lock().retain(|request| request.answer.strong_count() > 0);
-        self.lock().push_back(Request { work, answer: Arc::downgrade(&answer) });
+        lock(&self.0).retain(|request| request.answer.strong_count() > 0);
+        lock(&self.0).push_back(Request { work, answer: Arc::downgrade(&answer) });
         tree.jobs.checkpoint.wake();
         tree.wait_for(OPERATION, || answer.get().cloned()).await?
     }
@@ -50,21 +51,17 @@ impl Erasures {
     /// Goes on until an erasure has to wait. Blocks.
     pub(super) fn poll(&self, tree: &Arc<Tree>) {
         loop {
-            let Some(mut request) = self.lock().pop_front() else { return };
+            let Some(mut request) = lock(&self.0).pop_front() else { return };
             let Some(answer) = request.answer.upgrade() else { continue };
             let waker = alarm::waker(tree, |tree| tree.jobs.checkpoint.wake());
             let polled = Pin::new(&mut request.work).poll(&mut Context::from_waker(&waker));
             let Poll::Ready(result) = polled else {
-                self.lock().push_front(request);
+                lock(&self.0).push_front(request);
                 return;
             };
             answer.get_or_init(|| result);
             tree.core.progress().notify();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Request>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

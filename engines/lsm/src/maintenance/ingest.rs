@@ -15,12 +15,13 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use ferrokit_engine::{
     CommitTicket, Direction, Entry, Error, ErrorKind, Ingest, KeyspaceId, Op, Result, Sequence,
     UnixMillis, Written,
 };
+use ferrokit_primitives::lock;
 use ferrokit_storage::{JobHandle, Progress as JobProgress};
 
 use super::flush::begin_flush;
@@ -84,7 +85,7 @@ pub(crate) struct Handover {
 
 impl Handover {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 
@@ -103,7 +104,7 @@ pub(crate) struct Ingests {
 
 impl Ingests {
     fn lock(&self) -> MutexGuard<'_, Vec<(Arc<Handover>, JobHandle)>> {
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.jobs)
     }
 
     pub(crate) fn wake(&self) {
@@ -199,7 +200,7 @@ struct LsmIngest {
 
 impl Drop for LsmIngest {
     fn drop(&mut self) {
-        *self.shared.is_dropped.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *lock(&self.shared.is_dropped) = true;
         self.shared.lock().is_over = true;
         self.ingests.wake_one(&self.shared);
     }
@@ -479,7 +480,7 @@ fn install(
         // The manifest lock protects changes of the table set.
         let _manifest = tree.lock_manifest();
         let mut writer = tree.lock_writer();
-        let is_dropped = ingest.is_dropped.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_dropped = lock(&ingest.is_dropped);
         if *is_dropped {
             return Err(Error::new(ErrorKind::Closed, "lsm.ingest", "the ingest was dropped"));
         }

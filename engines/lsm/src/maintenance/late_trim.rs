@@ -4,10 +4,11 @@
 //! full device there may be none.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use ferrokit_engine::{Durability, Op};
+use ferrokit_primitives::lock;
 use ferrokit_storage::LogPosition;
 
 use crate::tree::{Tree, alarm};
@@ -25,13 +26,13 @@ impl LateTrim {
         let log = tree.core.log();
         if !log.reserve().is_whole() && log.durable(Durability::Synced) < flushed {
             let sync = log.sync(Durability::Synced);
-            *self.waiting.lock().unwrap_or_else(PoisonError::into_inner) = Some((flushed, sync));
+            *lock(&self.waiting) = Some((flushed, sync));
         }
     }
 
     /// Trims the log if the sync has ended. Otherwise its end wakes the flush job.
     pub(crate) fn poll(&self, tree: &Arc<Tree>) {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = lock(&self.waiting);
         let Some((flushed, sync)) = &mut *waiting else { return };
         let waker = alarm::waker(tree, |tree| tree.jobs.flush.wake());
         if let Poll::Ready(synced) = Pin::new(sync).poll(&mut Context::from_waker(&waker)) {

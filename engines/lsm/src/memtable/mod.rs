@@ -11,10 +11,11 @@ mod raw;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::{ArcSwap, Guard};
 use ferrokit_engine::{CommitTicket, Direction, Splices, UnixMillis};
+use ferrokit_primitives::lock;
 
 use self::edited::EDITED_BYTES_MIN;
 pub(crate) use self::edited::EditedValues;
@@ -310,7 +311,7 @@ impl Memtable {
     pub(crate) fn ordinary_keyspaces(&self) -> Vec<PhysicalKeyspace> {
         let names = self.balances.first.iter().map(|(name, _)| name.load(Ordering::Relaxed));
         let first = names.filter_map(|name| Some(PhysicalKeyspace(name.checked_sub(1)? as u32)));
-        let others = self.balances.others.lock().unwrap_or_else(PoisonError::into_inner);
+        let others = lock(&self.balances.others);
         let others = others.range(..BINDINGS).map(|(keyspace, _)| *keyspace);
         first.filter(|keyspace| *keyspace < BINDINGS).chain(others).collect()
     }
@@ -442,7 +443,7 @@ impl Balances {
                 balance.fetch_add(change, Ordering::Relaxed);
             }
             None => {
-                let mut others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut others = lock(&self.others);
                 *others.entry(keyspace).or_default() += change;
             }
         }
@@ -452,7 +453,7 @@ impl Balances {
         match self.counter(keyspace, IfAbsent::Skip) {
             Some(balance) => balance.load(Ordering::Relaxed),
             None => {
-                let others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
+                let others = lock(&self.others);
                 others.get(&keyspace).copied().unwrap_or(0)
             }
         }

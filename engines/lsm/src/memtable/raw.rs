@@ -13,9 +13,10 @@
 
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use ferrokit_engine::UnixMillis;
+use ferrokit_primitives::lock;
 
 use super::EditedValues;
 use crate::memory::budget::{Budget, Use};
@@ -158,7 +159,7 @@ impl Arena {
     fn allocate(&self, bytes: usize) -> (u32, NonNull<u8>, bool) {
         if bytes > self.chunk_bytes / 4 {
             // A large node gets a chunk of its own, so that little space is wasted in the others.
-            let mut chunks = self.chunks.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut chunks = lock(&self.chunks);
             let chunk = self.add_chunk(&mut chunks, bytes);
             let position = self.position(chunk, 0);
             let memory = self.memory(chunk, 0);
@@ -172,7 +173,7 @@ impl Arena {
             if offset + bytes <= self.chunk_bytes {
                 return (self.position(chunk, offset), self.memory(chunk, offset), false);
             }
-            let mut chunks = self.chunks.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut chunks = lock(&self.chunks);
             // Another thread may have added a chunk meanwhile. Each thread adds to `next` at most
             // once after the chunk is full, so the offset stays within 32 bits.
             if self.next.load(Ordering::Relaxed) as u32 as usize > self.chunk_bytes - bytes {

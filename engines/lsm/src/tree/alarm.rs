@@ -2,9 +2,11 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
+
+use ferrokit_primitives::lock;
 
 use super::Tree;
 
@@ -43,7 +45,7 @@ impl Alarm {
             is_pending.then_some(sleep)
         });
         let before = {
-            let mut place = self.sleep.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut place = lock(&self.sleep);
             std::mem::replace(&mut *place, sleep)
         };
         drop(before);

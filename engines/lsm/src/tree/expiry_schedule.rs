@@ -7,9 +7,10 @@
 //! schedule is filled.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{Direction, Result, UnixMillis};
+use ferrokit_primitives::lock;
 
 use super::Tree;
 use crate::lookup::merge::MergeIter;
@@ -76,10 +77,6 @@ pub(crate) enum Next {
 }
 
 impl ExpirySchedule {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether expired entries have to be removed on time.
     #[inline]
     pub(crate) fn is_wanted(tree: &Tree) -> bool {
@@ -89,12 +86,12 @@ impl ExpirySchedule {
     /// Empties the schedule. Needed when it was not in use for a while, and writes did not add
     /// their entries.
     pub(crate) fn restart(&self) {
-        *self.lock() = State::default();
+        *lock(&self.state) = State::default();
     }
 
     /// Adds an entry that is being written.
     pub(crate) fn note(&self, tree: &Tree, key: &StoredKey, sequence: u64, expire_at: UnixMillis) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.add((expire_at, key.clone(), sequence), tree.config.expiry_queue);
         let is_next = state.entries.first().is_some_and(|first| first.2 == sequence);
         drop(state);
@@ -107,13 +104,13 @@ impl ExpirySchedule {
     /// Moves the horizon back to `time`: entries that expire later were added to the tree, but not
     /// to the schedule.
     pub(crate) fn forget_from(&self, time: UnixMillis) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.reading = None;
         state.horizon = at(time).min(state.horizon.clone());
     }
 
     pub(crate) fn next(&self, now: UnixMillis) -> Next {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let first = state.entries.first().map_or(UnixMillis(u64::MAX), |first| first.0);
         if first <= now
             && let Some((_, key, sequence)) = state.entries.pop_first()
@@ -130,7 +127,7 @@ impl ExpirySchedule {
     pub(crate) fn read(&self, tree: &Tree) -> Result<()> {
         let most = tree.config.expiry_queue;
         let all = StoredRange::all();
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let known = state.horizon.clone();
         let Some((tables, until)) = &mut state.reading else {
             let planned = tree.view.load_full();
@@ -173,7 +170,7 @@ impl ExpirySchedule {
             if let (Kind::Put, Some(expire_at)) = (found.kind, found.expire_at) {
                 let entry = (expire_at, StoredKey::from_slice(key), found.sequence);
                 if entry >= *known {
-                    self.lock().add(entry, most);
+                    lock(&self.state).add(entry, most);
                 }
             }
             expect_loaded(merge.advance(&mut blocks))?;

@@ -1,7 +1,9 @@
 //! [`LeakyBucket`]: measures how far writers are ahead of a rate.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
+
+use ferrokit_primitives::lock;
 
 /// A writer is never counted as further ahead than this: the rate may have been much lower for a
 /// moment.
@@ -19,7 +21,7 @@ impl LeakyBucket {
     pub(crate) fn add(&self, now: Duration, bytes: u64, bytes_per_s: f64) -> Duration {
         let takes = bytes as f64 / bytes_per_s.max(1.0);
         let takes = Duration::try_from_secs_f64(takes).unwrap_or(AHEAD_MAX);
-        let mut done_at = self.done_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut done_at = lock(&self.done_at);
         *done_at = (*done_at).max(now).saturating_add(takes).min(now.saturating_add(AHEAD_MAX));
         done_at.saturating_sub(now)
     }

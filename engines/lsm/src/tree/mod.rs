@@ -31,10 +31,11 @@ pub(crate) mod visible;
 pub(crate) mod write_throttle;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::{ArcSwap, Guard};
 use ferrokit_engine::{Capabilities, Clock, Error, ErrorKind, KeyspaceId, Result, UnixMillis};
+use ferrokit_primitives::lock;
 use ferrokit_storage::{DurableCore, Host};
 
 use self::alarm::Alarm;
@@ -126,7 +127,7 @@ pub(crate) struct JobFailure(Mutex<Option<Error>>);
 
 impl JobFailure {
     pub(crate) fn get(&self) -> Option<Error> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.0).clone()
     }
 
     pub(crate) fn is_out_of_space(&self) -> bool {
@@ -134,7 +135,7 @@ impl JobFailure {
     }
 
     pub(crate) fn set(&self, tree: &Tree, failure: Option<Error>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = failure;
+        *lock(&self.0) = failure;
         tree.core.progress().notify();
     }
 }
@@ -257,7 +258,7 @@ impl Tree {
 
     /// Takes the write lock. Earlier writes may still be on their way into the memtable.
     pub(crate) fn lock_writer_only(&self) -> MutexGuard<'_, WriterState> {
-        self.writer.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.writer)
     }
 
     /// Takes the write lock, and waits until all earlier writes that may change this key are
@@ -269,11 +270,11 @@ impl Tree {
     }
 
     pub(crate) fn lock_manifest(&self) -> MutexGuard<'_, Manifest> {
-        self.manifest.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.manifest)
     }
 
     pub(crate) fn lock_restriction(&self) -> MutexGuard<'_, Restriction> {
-        self.restriction.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.restriction)
     }
 
     /// Wakes the compaction jobs, and lets them repeat a compaction that has failed.
@@ -436,13 +437,13 @@ impl Tree {
     /// An empty memtable. The flush job normally has prepared one, because allocating it takes
     /// time.
     fn take_memtable(&self) -> Arc<Memtable> {
-        let ahead = self.next_memtable.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let ahead = lock(&self.next_memtable).take();
         ahead.unwrap_or_else(|| Arc::new(Memtable::new(self.config.memtable_bytes, &self.budget)))
     }
 
     /// Prepares the memtable that will follow the active one.
     pub(crate) fn prepare_memtable(&self) {
-        let next = || self.next_memtable.lock().unwrap_or_else(PoisonError::into_inner);
+        let next = || lock(&self.next_memtable);
         if next().is_none() {
             let memtable = Arc::new(Memtable::new(self.config.memtable_bytes, &self.budget));
             *next() = Some(memtable);

@@ -5,9 +5,10 @@
 //! snapshots from before and after the write. A caller that asks for the length waits for that.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{Direction, Entry, Error, Result, UnixMillis};
+use ferrokit_primitives::lock;
 
 use super::snapshots::SnapshotPoint;
 use super::{Tree, WriterState};
@@ -101,7 +102,7 @@ impl PendingRecount {
     /// released.
     pub(crate) fn end(self, tree: &Tree) {
         if let Some(recount) = self.0 {
-            tree.recounts.lock().0.push_back(Arc::new(recount));
+            lock(&tree.recounts.state).0.push_back(Arc::new(recount));
             tree.jobs.expire.wake();
         }
     }
@@ -129,15 +130,11 @@ pub(crate) struct RecountQueue {
 impl RecountQueue {
     /// Whether no recount is left. Otherwise returns the error of the last one, once.
     pub(crate) fn is_done(&self) -> Result<bool> {
-        let (recounts, failure) = &mut *self.lock();
+        let (recounts, failure) = &mut *lock(&self.state);
         if recounts.is_empty() {
             return Ok(true);
         }
         failure.take().map_or(Ok(false), Err)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, (VecDeque<Arc<Recount>>, Option<Error>)> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -171,19 +168,19 @@ pub(crate) fn count(
 
 /// Does the first queued recount. Returns whether there was one and it succeeded.
 pub(crate) fn run_first(tree: &Tree) -> bool {
-    let Some(recount) = tree.recounts.lock().0.front().cloned() else { return false };
+    let Some(recount) = lock(&tree.recounts.state).0.front().cloned() else { return false };
     let counted = recount.count(&tree.view.load_full());
     let is_counted = counted.is_ok();
     match counted {
         Ok(changes) => {
             let mut writer = tree.lock_writer();
             changes.into_iter().for_each(|(keyspace, change)| writer.count(keyspace, change));
-            tree.recounts.lock().0.pop_front();
+            lock(&tree.recounts.state).0.pop_front();
             recount.release_snapshots(tree);
         }
         Err(error) => {
             tracing::warn!(%error, "entries could not be counted; the next call of keyspace_len tries again");
-            tree.recounts.lock().1 = Some(error);
+            lock(&tree.recounts.state).1 = Some(error);
         }
     }
     tree.core.progress().notify();

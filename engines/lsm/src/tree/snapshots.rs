@@ -1,10 +1,11 @@
 //! [`SnapshotRegistry`]: the open snapshots, whose versions compactions must keep.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::Waker;
 
 use ferrokit_engine::{Error, ErrorKind, Result, UnixMillis};
+use ferrokit_primitives::lock;
 
 use crate::records::keyspaces::KeyspaceMap;
 
@@ -34,7 +35,7 @@ pub(crate) struct SnapshotRegistry {
 
 impl SnapshotRegistry {
     pub(crate) fn add(&self, point: SnapshotPoint) -> Result<u64> {
-        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = lock(&self.registry);
         if registry.points.len() >= SNAPSHOTS_MAX {
             return Err(Error::new(
                 ErrorKind::Busy,
@@ -49,7 +50,7 @@ impl SnapshotRegistry {
     }
 
     pub(crate) fn remove(&self, id: u64) {
-        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = lock(&self.registry);
         registry.points.remove(&id);
         let waker = registry.waker.take();
         drop(registry);
@@ -60,12 +61,12 @@ impl SnapshotRegistry {
 
     /// Has `waker` woken when the next snapshot is closed. Replaces an earlier one.
     pub(crate) fn wake_at_removal(&self, waker: Waker) {
-        self.registry.lock().unwrap_or_else(PoisonError::into_inner).waker = Some(waker);
+        lock(&self.registry).waker = Some(waker);
     }
 
     /// The points of all open snapshots.
     pub(crate) fn all(&self) -> Vec<SnapshotPoint> {
-        let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let registry = lock(&self.registry);
         registry.points.values().cloned().collect()
     }
 
@@ -77,6 +78,6 @@ impl SnapshotRegistry {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.registry.lock().unwrap_or_else(PoisonError::into_inner).points.len()
+        lock(&self.registry).points.len()
     }
 }

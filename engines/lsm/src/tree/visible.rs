@@ -8,6 +8,8 @@
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering, fence};
 use std::sync::{Condvar, Mutex, PoisonError};
 
+use ferrokit_primitives::lock;
+
 use crate::records::key::key_hash;
 
 /// The number of writes that may be in progress; a power of two.
@@ -108,7 +110,7 @@ impl VisibleSequence {
             }
             std::hint::spin_loop();
         }
-        let mut sleeping = self.sleeping.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sleeping = lock(&self.sleeping);
         self.sleepers.fetch_add(1, Ordering::Relaxed);
         // Pairs with the fence after the loop in `finish`: either this thread sees the new number,
         // or `finish` sees the sleeper.
@@ -150,7 +152,7 @@ impl VisibleSequence {
         fence(Ordering::SeqCst);
         if self.sleepers.load(Ordering::Relaxed) > 0 {
             // A thread that checked before the number moved holds this lock until it sleeps.
-            drop(self.sleeping.lock().unwrap_or_else(PoisonError::into_inner));
+            drop(lock(&self.sleeping));
             self.advanced.notify_all();
         }
     }

@@ -6,9 +6,11 @@
 //! level 0, makes room again. As the room shrinks, the rate falls with it: writers use up only a
 //! part of what remains, and stop only if the jobs do. If the jobs keep up, writers are not slowed.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use ferrokit_primitives::lock;
 
 use super::leaky_bucket::LeakyBucket;
 use crate::config::LsmConfig;
@@ -89,7 +91,7 @@ impl WriteThrottle {
     pub(crate) fn delay(&self, load: Load, config: &LsmConfig, now: Duration) -> Duration {
         let pace = self.pace(load, config, now);
         let written = load.written(config);
-        let before = std::mem::replace(&mut *self.lock_written(), written);
+        let before = std::mem::replace(&mut *lock(&self.written), written);
         let ahead = self.bucket.add(now, written.saturating_sub(before), pace);
         if ahead < AHEAD_MAX { Duration::ZERO } else { ahead.min(DELAY_MAX) }
     }
@@ -130,17 +132,13 @@ impl WriteThrottle {
         // rest of a memtable that was sealed early.
         let was = before.written(config);
         let is = after.written(config);
-        let mut written = self.lock_written();
+        let mut written = lock(&self.written);
         *written =
             if before.is_high(config) { written.wrapping_add(is).wrapping_sub(was) } else { is };
         drop(written);
         if !after.is_high(config) {
             self.bytes_per_s.store(0, Ordering::Relaxed);
         }
-    }
-
-    fn lock_written(&self) -> MutexGuard<'_, u64> {
-        self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The current rate limit of writers; 0 if there is none.

@@ -8,12 +8,13 @@ mod key_map;
 mod reads;
 mod watch;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use ferrokit_engine::{
     Direction, Entry, Error, KeyRange, KeyspaceId, Mutation, Op, ReadOptions, Result, Savepoint,
     ScanLimits, Sequence, StampAt, Transaction, UnixMillis, Update, WriteOptions, Written,
 };
+use ferrokit_primitives::lock;
 
 pub use self::begin::BeginOptions;
 pub use self::buffer::DeferredUpdate;
@@ -169,7 +170,7 @@ impl MvccTransaction {
     }
 
     fn observed(&self) -> MutexGuard<'_, Observed> {
-        self.observed.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.observed)
     }
 
     fn observe(&self, note: impl FnOnce(&mut Observed)) {

@@ -2,10 +2,11 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError, Weak};
 use std::thread::{JoinHandle, Thread, ThreadId};
 
 use ferrokit_engine::{Env, Error, Result, Spawner};
+use ferrokit_primitives::lock;
 
 use super::spare_thread::SpareThread;
 use super::wake_signal::{Call, WakeSignal};
@@ -30,7 +31,7 @@ impl ThreadBackground {
     }
 
     fn spare(&self) -> Result<Arc<SpareThread>> {
-        let mut spare = self.spare.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut spare = lock(&self.spare);
         if let Some(spare) = &*spare {
             return Ok(Arc::clone(spare));
         }
@@ -147,14 +148,10 @@ enum Body {
 }
 
 impl ThreadControl {
-    fn body(&self) -> MutexGuard<'_, Body> {
-        self.body.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Wakes a job that had no thread when the caller looked: the first wake starts one.
     #[cold]
     fn start(&self) {
-        let mut body = self.body();
+        let mut body = lock(&self.body);
         *body = match std::mem::replace(&mut *body, Body::Ended) {
             Body::Unstarted(job) => match self.spawn(job) {
                 Body::Unstarted(job) => {
@@ -182,7 +179,7 @@ impl ThreadControl {
         let of_thread = Arc::clone(&job);
         let name = self.name.clone();
         let run = move || {
-            let job = of_thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let job = lock(&of_thread).take();
             if let Some(job) = job {
                 job_state.run(&name, job);
             }
@@ -196,7 +193,7 @@ impl ThreadControl {
                 if !self.is_refused.swap(true, Ordering::Relaxed) {
                     tracing::warn!(job = self.name, %error, "a background job shares a thread: there is no other");
                 }
-                let job = job.lock().unwrap_or_else(PoisonError::into_inner).take();
+                let job = lock(&job).take();
                 job.map_or(Body::Ended, Body::Unstarted)
             }
         }
@@ -204,7 +201,7 @@ impl ThreadControl {
 
     /// Runs one step of a queued job on the spare thread, unless the job can have a thread by now.
     pub(super) fn step_on_spare_thread(&self) {
-        let mut body = self.body();
+        let mut body = lock(&self.body);
         let mut job = match std::mem::replace(&mut *body, Body::Ended) {
             Body::Queued(job) => match self.spawn(job) {
                 Body::Unstarted(job) => job,
@@ -221,11 +218,11 @@ impl ThreadControl {
         *body = Body::Lent { is_woken: false };
         drop(body);
         let progress = self.job_state.catch(&self.name, || job.run()).unwrap_or(Progress::Finished);
-        let mut body = self.body();
+        let mut body = lock(&self.body);
         if progress == Progress::Finished || self.job_state.signal.is_stopped() {
             drop(body);
             self.job_state.drop_job(&self.name, job);
-            *self.body() = Body::Ended;
+            *lock(&self.body) = Body::Ended;
             self.returned.notify_all();
             return;
         }
@@ -264,7 +261,7 @@ impl JobControl for ThreadControl {
             self.job_state.signal.stop(thread);
         }
         let current = std::thread::current().id();
-        let mut body = self.body();
+        let mut body = lock(&self.body);
         loop {
             let is_own = match &*body {
                 Body::Lent { .. } => self.spare.is_current(),
@@ -286,7 +283,7 @@ impl JobControl for ThreadControl {
                 drop(body);
                 // `run` catches panics of the job.
                 let _ = join.join();
-                *self.body() = Body::Ended;
+                *lock(&self.body) = Body::Ended;
                 self.returned.notify_all();
             }
             Body::Unstarted(job) | Body::Queued(job) => {

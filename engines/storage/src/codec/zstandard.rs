@@ -1,8 +1,9 @@
 //! [`Zstandard`]: compression with reused contexts, with the feature `zstd`.
 
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use ferrokit_primitives::lock;
 use zstd::bulk::{Compressor, Decompressor};
 
 /// The most contexts kept for reuse. Creating a context costs more than processing a block.
@@ -44,10 +45,10 @@ impl<T> Contexts<T> {
         make: impl FnOnce() -> io::Result<T>,
         work: impl FnOnce(&mut T) -> io::Result<R>,
     ) -> io::Result<R> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let kept = lock(&self.0).pop();
         let mut context = kept.map_or_else(make, Ok)?;
         let answer = work(&mut context);
-        let mut contexts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut contexts = lock(&self.0);
         if contexts.len() < CONTEXTS_MAX {
             contexts.push(context);
         }

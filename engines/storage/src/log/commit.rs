@@ -1,9 +1,10 @@
 //! [`Committer`]: writes and syncs the log.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 
 use ferrokit_engine::{CommitTicket, Durability, Error, ErrorKind, Result};
+use ferrokit_primitives::lock;
 
 use super::buffer::{Batch, SHORT_WRITE_BYTES_MAX};
 use super::recovery::Recovered;
@@ -270,8 +271,8 @@ impl SharedCommitter {
 
     /// Begins the planned segments on this thread, even if no record is appended to them.
     pub(super) fn begin_planned_segments(&self) -> Result<()> {
-        let _stepping = self.stepping.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut committer = self.committer.lock().unwrap_or_else(PoisonError::into_inner);
+        let _stepping = lock(&self.stepping);
+        let mut committer = lock(&self.committer);
         let _unwinding = FailOnUnwind::new(&self.shared);
         committer.begin_planned_segments().inspect_err(|error| {
             if error.kind() != ErrorKind::OutOfSpace {
@@ -297,7 +298,7 @@ impl SharedCommitter {
 
     /// Returns `false` if the device has no space for the buffer.
     fn write_and_sync(&self) -> Result<bool> {
-        let mut committer = self.committer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut committer = lock(&self.committer);
         if let Some(poison) = self.shared.poison() {
             return Err(poison);
         }
@@ -344,7 +345,7 @@ impl SharedCommitter {
 impl Job for SharedCommitter {
     fn run(&mut self) -> Progress {
         self.shared.look_for_space();
-        self.step(self.stepping.lock().unwrap_or_else(PoisonError::into_inner))
+        self.step(lock(&self.stepping))
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::PoisonError;
 use std::task::{Poll, Waker};
 
 use ferrokit_engine::Result;
+use ferrokit_primitives::lock;
 
 use super::segment::Segments;
 use super::state::{Effect, LogState};
@@ -51,7 +52,7 @@ impl LogState {
     fn plan_clean_segment(&self) -> Result<u64> {
         self.failure().map_or(Ok(()), Err)?;
         // No file is recycled meanwhile.
-        let _trimming = self.trimming.lock().unwrap_or_else(PoisonError::into_inner);
+        let _trimming = lock(&self.trimming);
         self.remove_spares()?;
         let spare = self.find_spare(0, self.store.first_segment_bytes(), Effect::Freeing)?;
         let mut buffer = self.open_buffer()?;

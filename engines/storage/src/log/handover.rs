@@ -6,9 +6,10 @@
 //! this state.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{Error, Result};
+use ferrokit_primitives::lock;
 
 use super::store::Store;
 use crate::fs::File;
@@ -35,10 +36,6 @@ impl Handover {
         Self { store, due: Mutex::new(None), is_due: AtomicBool::new(false) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Due>> {
-        self.due.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Begins the handover to a successor. The previous handover must be finished.
     pub(super) fn begin(
         &self,
@@ -46,7 +43,7 @@ impl Handover {
         successor: Arc<dyn File>,
         start: u64,
     ) {
-        *self.lock() = Some(Due { unsynced, successor, start, failure: None });
+        *lock(&self.due) = Some(Due { unsynced, successor, start, failure: None });
         self.is_due.store(true, Ordering::Release);
     }
 
@@ -63,7 +60,7 @@ impl Handover {
     /// # Errors
     /// `Io`, for this caller and all later ones.
     pub(super) fn finish(&self) -> Result<Option<u64>> {
-        let mut guard = self.lock();
+        let mut guard = lock(&self.due);
         let Some(due) = &mut *guard else { return Ok(None) };
         if let Some(failure) = &due.failure {
             return Err(failure.clone());

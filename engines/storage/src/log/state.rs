@@ -7,9 +7,10 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock};
 
 use ferrokit_engine::{Clock, CommitTicket, Durability, Error, ErrorKind, Result, Stats};
+use ferrokit_primitives::lock;
 
 use super::LogConfig;
 use super::buffer::{Batch, Buffer};
@@ -92,12 +93,12 @@ impl TemporaryError {
         if !self.is_set.load(Ordering::Acquire) {
             return None;
         }
-        self.error.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.error).clone()
     }
 
     fn set(&self, error: Option<Error>) {
         let is_set = error.is_some();
-        *self.error.lock().unwrap_or_else(PoisonError::into_inner) = error;
+        *lock(&self.error) = error;
         self.is_set.store(is_set, Ordering::Release);
     }
 }
@@ -174,11 +175,11 @@ impl LogState {
     }
 
     pub(super) fn buffer(&self) -> MutexGuard<'_, Buffer> {
-        self.buffer.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.buffer.0)
     }
 
     pub(super) fn segments(&self) -> MutexGuard<'_, Segments> {
-        self.segments.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.segments)
     }
 
     pub(super) fn end(&self) -> u64 {
@@ -281,7 +282,7 @@ impl LogState {
     /// next record carries that position. Blocks: for jobs.
     pub(super) fn note_synced(&self) -> Result<()> {
         // Keeps a trim from recycling the file meanwhile.
-        let _trimming = self.trimming.lock().unwrap_or_else(PoisonError::into_inner);
+        let _trimming = lock(&self.trimming);
         let (segment, _) = self.current();
         let synced = self.durable(Durability::Synced);
         let is_idle = synced == self.end() && synced > segment.start;

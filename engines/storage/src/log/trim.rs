@@ -1,9 +1,9 @@
 //! Trimming: removes or recycles the files of the oldest segments.
 
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use ferrokit_engine::{Durability, Error, ErrorKind, Result};
+use ferrokit_primitives::lock;
 
 use super::segment::{Segment, Segments};
 use super::state::LogState;
@@ -35,7 +35,7 @@ impl Log {
 
 impl LogState {
     pub(super) fn trim(&self, before: LogPosition) -> Result<()> {
-        let _trimming = self.trimming.lock().unwrap_or_else(PoisonError::into_inner);
+        let _trimming = lock(&self.trimming);
         self.finish_handover()?;
         {
             let mut segments = self.segments();

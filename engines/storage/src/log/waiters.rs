@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
+
+use ferrokit_primitives::lock;
 
 /// The event that a waiter waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +48,7 @@ struct Waiting {
 
 impl Waiters {
     pub(super) fn register(&self, event: Event, position: u64, waker: &Waker) -> WaitKey {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.waiting);
         let number = waiting.next_number;
         waiting.next_number += 1;
         let key = WaitKey { event, position, number };
@@ -59,7 +61,7 @@ impl Waiters {
 
     pub(super) fn remove(&self, key: WaitKey) {
         let _waker = {
-            let mut waiting = self.lock();
+            let mut waiting = lock(&self.waiting);
             let waker = waiting.wakers.remove(&key);
             self.count.store(waiting.wakers.len(), Ordering::Relaxed);
             waker
@@ -80,7 +82,7 @@ impl Waiters {
         let first = WaitKey { event, position: 0, number: 0 };
         let last = WaitKey { event, position, number: u64::MAX };
         let woken: Vec<Waker> = {
-            let mut waiting = self.lock();
+            let mut waiting = lock(&self.waiting);
             let keys: Vec<WaitKey> = waiting.wakers.range(first..=last).map(|(k, _)| *k).collect();
             let woken = keys.iter().filter_map(|key| waiting.wakers.remove(key)).collect();
             self.count.store(waiting.wakers.len(), Ordering::Relaxed);
@@ -91,7 +93,7 @@ impl Waiters {
 
     pub(super) fn wake_all(&self) {
         let woken = {
-            let mut waiting = self.lock();
+            let mut waiting = lock(&self.waiting);
             self.count.store(0, Ordering::Relaxed);
             std::mem::take(&mut waiting.wakers)
         };
@@ -100,10 +102,6 @@ impl Waiters {
 
     pub(super) fn len(&self) -> usize {
         self.count.load(Ordering::Relaxed)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

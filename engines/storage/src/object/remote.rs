@@ -5,12 +5,13 @@
 //! left by a crash are not listed, so the bucket needs a lifecycle rule that aborts unfinished
 //! uploads after some days.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_engine::{Env, Error, ErrorKind, Op, Result};
+use ferrokit_primitives::lock;
 use futures_util::TryStreamExt;
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
@@ -286,7 +287,7 @@ struct RemoteUpload {
 
 impl RemoteUpload {
     fn take(&self) -> Option<BufWriter> {
-        self.writer.lock().unwrap_or_else(PoisonError::into_inner).take()
+        lock(&self.writer).take()
     }
 
     fn busy<T>(&self) -> Op<'static, T> {
@@ -301,7 +302,7 @@ impl Upload for RemoteUpload {
         let place = Arc::clone(&self.writer);
         self.requests.run("object.upload", self.path.clone(), async move {
             writer.put(Bytes::from(bytes)).await?;
-            *place.lock().unwrap_or_else(PoisonError::into_inner) = Some(writer);
+            *lock(&place) = Some(writer);
             Ok(())
         })
     }

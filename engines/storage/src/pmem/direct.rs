@@ -3,9 +3,10 @@
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::lock;
 use rustix::fs::{FlockOperation, flock, major, minor};
 
 use super::emulated::{check_growth, whole_pages};
@@ -109,7 +110,7 @@ impl Pmem for DirectPmem {
 
     fn grow(&self, bytes: u64) -> Result<()> {
         check_growth(self.words(), bytes)?;
-        let mut allocated = self.allocated_bytes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut allocated = lock(&self.allocated_bytes);
         if bytes <= *allocated {
             return Ok(());
         }
@@ -124,7 +125,7 @@ impl Pmem for DirectPmem {
 
     /// The file keeps its length, because a read behind its end would end the process.
     fn shrink(&self, bytes: u64) {
-        let mut allocated = self.allocated_bytes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut allocated = lock(&self.allocated_bytes);
         if self.is_device || bytes >= *allocated {
             return;
         }

@@ -1,9 +1,10 @@
 //! [`PmemProvider`]: opens an engine's persistent memory regions by name.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{Error, Result};
+use ferrokit_primitives::lock;
 
 use super::{EmulatedPmem, FilePmem, Pmem, ShadowPmem, Survival};
 
@@ -69,21 +70,17 @@ impl ShadowProvider {
 
     /// Returns the open region of that name.
     pub fn live(&self, name: &str) -> Option<Arc<ShadowPmem>> {
-        self.regions().get(name).and_then(|slot| slot.live.clone())
+        lock(&self.regions).get(name).and_then(|slot| slot.live.clone())
     }
 
     /// Simulates a crash. Every open region is detached, and the next open finds the image that
     /// `survival` selects. Later stores to a detached region are lost.
     pub fn crash(&self, survival: Survival) {
-        for slot in self.regions().values_mut() {
+        for slot in lock(&self.regions).values_mut() {
             if let Some(live) = slot.live.take() {
                 slot.image = live.crash_state().image(survival);
             }
         }
-    }
-
-    fn regions(&self) -> MutexGuard<'_, HashMap<String, ShadowSlot>> {
-        self.regions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -92,7 +89,7 @@ impl PmemProvider for ShadowProvider {
         check_name(name)?;
         let words = usize::try_from(bytes / super::WORD_BYTES)
             .map_err(|_| Error::invalid("pmem.open", format!("a region of {bytes} bytes")))?;
-        let mut regions = self.regions();
+        let mut regions = lock(&self.regions);
         let slot = regions.entry(name.to_owned()).or_default();
         if let Some(live) = slot.live.take() {
             if Arc::strong_count(&live) > 1 {

@@ -9,11 +9,12 @@
 //! test can simulate a crash at each of them after one run.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::ThreadId;
 
 use ferrokit_engine::{Error, Result};
+use ferrokit_primitives::lock;
 
 use super::emulated::{check_growth, whole_pages};
 use super::mapped::MappedWords;
@@ -154,7 +155,7 @@ impl ShadowPmem {
 
     /// Returns the unfenced lines that a crash at this moment keeps.
     pub(super) fn surviving_lines(&self, survival: Survival) -> Vec<(u64, Line)> {
-        self.shadow().state.surviving_lines(survival).collect()
+        lock(&self.shadow).state.surviving_lines(survival).collect()
     }
 
     /// Returns the lines that the next fence of this thread makes persistent.
@@ -164,14 +165,14 @@ impl ShadowPmem {
             let last = history.flushed.get(&thread)?.checked_sub(1)?;
             Some((*line, *history.states.get(last)?))
         };
-        self.shadow().state.unfenced.iter().filter_map(flushed).collect()
+        lock(&self.shadow).state.unfenced.iter().filter_map(flushed).collect()
     }
 
     /// Returns the same region, keeping a trace of its events (of about the first four million).
     #[must_use]
     pub fn recording(self) -> Self {
         {
-            let mut shadow = self.shadow();
+            let mut shadow = lock(&self.shadow);
             let base = shadow.state.persisted.clone();
             shadow.trace = Some(ShadowTrace { base, events: Vec::new() });
         }
@@ -180,21 +181,17 @@ impl ShadowPmem {
 
     /// Returns how many stores, flushes and fences there were.
     pub fn event_count(&self) -> u64 {
-        self.shadow().events
+        lock(&self.shadow).events
     }
 
     /// Returns the states that a crash at this moment may leave.
     pub fn crash_state(&self) -> CrashState {
-        self.shadow().state.clone()
+        lock(&self.shadow).state.clone()
     }
 
     /// Returns the trace so far; `None` unless [`recording`](Self::recording).
     pub fn trace(&self) -> Option<ShadowTrace> {
-        self.shadow().trace.clone()
-    }
-
-    fn shadow(&self) -> MutexGuard<'_, Shadow> {
-        self.shadow.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shadow).trace.clone()
     }
 
     /// Stores under the lock, so that the order of events is the order of effects.
@@ -227,11 +224,11 @@ impl Shadow {
 
 impl StoreObserver for ShadowPmem {
     fn store(&self, word: usize, value: u64) {
-        self.store_locked(&mut self.shadow(), word, value);
+        self.store_locked(&mut lock(&self.shadow), word, value);
     }
 
     fn compare_exchange(&self, word: usize, current: u64, new: u64) -> Result<u64, u64> {
-        let mut shadow = self.shadow();
+        let mut shadow = lock(&self.shadow);
         let found = self.words[word].load(Ordering::SeqCst);
         if found != current {
             return Err(found);
@@ -259,17 +256,17 @@ impl Pmem for ShadowPmem {
     }
 
     fn flush(&self, offset: u64, len: u64) {
-        self.flush_locked(&mut self.shadow(), offset, len);
+        self.flush_locked(&mut lock(&self.shadow), offset, len);
     }
 
     fn fence(&self) -> Result<()> {
         let thread = std::thread::current().id();
-        self.shadow().note(ShadowEvent::Fence { thread }, &|_| 0);
+        lock(&self.shadow).note(ShadowEvent::Fence { thread }, &|_| 0);
         Ok(())
     }
 
     fn stream(&self, first_word: usize, values: &[u64]) {
-        let mut shadow = self.shadow();
+        let mut shadow = lock(&self.shadow);
         for (index, value) in values.iter().enumerate() {
             self.store_locked(&mut shadow, first_word + index, *value);
         }

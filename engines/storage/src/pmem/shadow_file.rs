@@ -11,9 +11,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{Error, Result, block_on};
+use ferrokit_primitives::lock;
 
 use super::shadow::{LINE_WORDS, Line};
 use super::{CACHE_LINE_BYTES, Pmem, PmemKind, PmemProvider, ShadowPmem, StoreObserver, Survival};
@@ -121,7 +122,7 @@ impl Pmem for ShadowFile {
     }
 
     fn fence(&self) -> Result<()> {
-        let mut end = self.end.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut end = lock(&self.end);
         *end = self.persist_flushed(end.clone().map_err(Error::into_poison)?);
         end.clone().map(drop)
     }

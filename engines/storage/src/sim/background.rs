@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::lock;
 
 use super::rng::Rng;
 use crate::background::{Background, Job, JobControl, JobHandle, Progress};
@@ -57,24 +58,20 @@ impl SteppedBackground {
 
     /// Returns the names of the awake jobs, for messages.
     pub fn awake(&self) -> Vec<String> {
-        let state = self.state();
+        let state = lock(&self.0);
         let awake = state.slots.iter().filter(|slot| slot.is_awake.load(Ordering::Acquire));
         awake.map(|slot| slot.name.clone()).collect()
     }
 
     /// Returns whether a job is ready to run and no step is in progress.
     pub(super) fn could_step(&self) -> bool {
-        let state = self.state();
+        let state = lock(&self.0);
         state.depth == 0 && state.slots.iter().any(|slot| slot.can_run())
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes the next awake job out of its slot.
     fn take_next(&self) -> Option<(Arc<Slot>, Box<dyn Job>)> {
-        let mut state = self.state();
+        let mut state = lock(&self.0);
         state.slots.retain(|slot| !slot.is_stopped.load(Ordering::Acquire));
         let runnable: Vec<usize> =
             (0..state.slots.len()).filter(|index| state.slots[*index].can_run()).collect();
@@ -85,7 +82,7 @@ impl SteppedBackground {
         let index = *runnable.get(choice)?;
         let slot = Arc::clone(&state.slots[index]);
         state.slots.rotate_left(index + 1);
-        let job = slot.job().take()?;
+        let job = lock(&slot.job).take()?;
         slot.is_awake.store(false, Ordering::Release);
         state.depth += 1;
         Some((slot, job))
@@ -94,7 +91,7 @@ impl SteppedBackground {
 
 impl Background for SteppedBackground {
     fn register(&self, name: &str, job: Box<dyn Job>) -> Result<JobHandle> {
-        let mut state = self.state();
+        let mut state = lock(&self.0);
         if state.slots.len() >= JOBS_MAX {
             return Err(Error::new(ErrorKind::Io, "background.register", "too many jobs"));
         }
@@ -124,7 +121,7 @@ impl Background for SteppedBackground {
         }
         // A job dropped here may drop the handle of its own slot: no lock is held then.
         if !slot.is_stopped.load(Ordering::Acquire) {
-            *slot.job() = Some(job);
+            *lock(&slot.job) = Some(job);
         }
         true
     }
@@ -135,19 +132,15 @@ struct Running<'a>(&'a SteppedBackground);
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
-        self.0.state().depth -= 1;
+        lock(&self.0.0).depth -= 1;
     }
 }
 
 impl Slot {
-    fn job(&self) -> MutexGuard<'_, Option<Box<dyn Job>>> {
-        self.job.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn can_run(&self) -> bool {
         self.is_awake.load(Ordering::Acquire)
             && !self.is_stopped.load(Ordering::Acquire)
-            && self.job().is_some()
+            && lock(&self.job).is_some()
     }
 }
 
@@ -158,7 +151,7 @@ impl JobControl for Slot {
 
     fn stop(&self) {
         self.is_stopped.store(true, Ordering::Release);
-        let job = self.job().take();
+        let job = lock(&self.job).take();
         drop(job);
     }
 }

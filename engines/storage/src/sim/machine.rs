@@ -1,8 +1,9 @@
 //! [`SimMachine`]: a machine made of simulated parts.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use ferrokit_engine::{Env, UnixMillis};
+use ferrokit_primitives::lock;
 
 use super::background::{StepOrder, SteppedBackground};
 use super::clock::{SimClock, SimRandom, SimSpawner, SimTimer};
@@ -24,7 +25,7 @@ pub(super) struct SharedDisk(Mutex<Disk>);
 
 impl SharedDisk {
     pub(super) fn lock(&self) -> MutexGuard<'_, Disk> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

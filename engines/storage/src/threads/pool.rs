@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 use ferrokit_engine::{Env, Error, Op, Result, Spawner};
+use ferrokit_primitives::lock;
 
 use crate::bounded_queue::BoundedQueue;
 use crate::completion::completion;
@@ -69,7 +70,7 @@ impl Pool {
         if self.started.load(Ordering::Relaxed) >= wanted {
             return Ok(());
         }
-        let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut threads = lock(&self.threads);
         while threads.len() < wanted {
             let queue = Arc::clone(&self.queue);
             let name = format!("{}-{}", self.name, threads.len());

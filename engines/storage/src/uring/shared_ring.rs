@@ -13,6 +13,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ferrokit_engine::{Clock, Env, Error, Op, Result, Spawner};
+use ferrokit_primitives::lock;
 
 use super::event::Event;
 use super::request::{Finished, Request};
@@ -97,7 +98,7 @@ impl SharedRing {
         if self.is_started.load(Ordering::Acquire) {
             return Ok(());
         }
-        let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut thread = lock(&self.thread);
         match std::mem::replace(&mut *thread, RingThread::Missing) {
             RingThread::Unstarted(worker) => {
                 let started = self.spawner.spawn("ferrokit-uring", Box::new(move || worker.run()));
@@ -129,7 +130,7 @@ impl SharedRing {
     /// Adds a per-thread ring to the rings that the shared thread watches.
     pub(super) fn watch(&self, core: &Arc<Core>) -> Result<()> {
         self.start_thread()?;
-        let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watched = lock(&self.watched);
         watched.push(Arc::downgrade(core));
         drop(watched);
         self.rouse();
@@ -216,7 +217,7 @@ impl Worker {
 
     /// Drives the rings that their own threads neglect. Returns whether any needs another look.
     fn watch_thread_rings(&mut self) -> bool {
-        let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watched = lock(&self.watched);
         self.watches.extend(watched.drain(..).map(Watch::new));
         drop(watched);
         if self.watches.is_empty() {

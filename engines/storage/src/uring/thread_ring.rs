@@ -16,10 +16,11 @@ use std::marker::PhantomData;
 use std::os::fd::{AsRawFd, RawFd};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 
 use ferrokit_engine::{Error, Op, Result};
+use ferrokit_primitives::lock;
 
 use super::event::Event;
 use super::refused;
@@ -53,12 +54,8 @@ pub(super) struct Core {
 }
 
 impl Core {
-    fn ring(&self) -> MutexGuard<'_, Ring> {
-        self.ring.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn push(&self, request: Request) -> Result<(), Request> {
-        let mut ring = self.ring();
+        let mut ring = lock(&self.ring);
         ring.push(request)?;
         if ring.unsubmitted() >= SUBMIT_AT {
             submit(&mut ring);
@@ -67,7 +64,7 @@ impl Core {
     }
 
     fn submit_pushed(&self) {
-        let mut ring = self.ring();
+        let mut ring = lock(&self.ring);
         if ring.unsubmitted() > 0 {
             submit(&mut ring);
         }
@@ -76,7 +73,7 @@ impl Core {
     /// Submits requests, reaps completions and delivers results. Returns the number of results.
     fn drive(&self) -> usize {
         let mut finished = Vec::new();
-        let mut ring = self.ring();
+        let mut ring = lock(&self.ring);
         if ring.unsubmitted() > 0 {
             submit(&mut ring);
         }
@@ -93,7 +90,7 @@ impl Core {
     fn finish(&self) {
         loop {
             let mut finished = Vec::new();
-            let mut ring = self.ring();
+            let mut ring = lock(&self.ring);
             if ring.is_idle() {
                 return;
             }
@@ -139,7 +136,7 @@ impl Watch {
         let Some(core) = self.core.upgrade() else { return false };
         let drives = core.drives.load(Ordering::Relaxed);
         let is_due = {
-            let mut ring = core.ring();
+            let mut ring = lock(&core.ring);
             if ring.is_idle() && drives == self.drives_seen {
                 core.is_resting.store(true, Ordering::Relaxed);
             }
@@ -297,7 +294,7 @@ mod tests {
     use crate::uring::{UringFs, UringOptions};
 
     fn unsubmitted() -> usize {
-        CURRENT.with_borrow(|current| current.as_ref().unwrap().core.ring().unsubmitted())
+        CURRENT.with_borrow(|current| lock(&current.as_ref().unwrap().core.ring).unsubmitted())
     }
 
     #[test]

@@ -12,14 +12,9 @@ mod quiet;
 pub mod rounds;
 
 use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+pub use ferrokit_primitives::lock;
 pub(crate) use instance::Instance;
-
-/// Locks a mutex. A panic ends one connection, so a poisoned lock must not stop the others.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// A rare future that only features await. Its box keeps each of them from compiling it again.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

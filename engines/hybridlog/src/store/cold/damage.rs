@@ -5,9 +5,10 @@
 //! that was not found before has the marker, because its newest record may be the damaged one.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::lock;
 
 use super::answers::ColdValue;
 use crate::address::LogicalAddress;
@@ -52,7 +53,7 @@ impl Tiers {
         if !is_damage(error) {
             return Err(error.clone());
         }
-        let examined = || self.examined.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let examined = || lock(&self.examined.0);
         if let Some(known) = examined().get(&address) {
             return Ok(known.clone());
         }

@@ -14,10 +14,11 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::{Context, Poll};
 
 use ferrokit_engine::{CheckpointInfo, Error, ErrorKind, Op, Result, block_on};
+use ferrokit_primitives::lock;
 use ferrokit_storage::atomic_file::{create_anew, join, try_link};
 use ferrokit_storage::{File, OpenMode, Progress, identity, replace_file};
 
@@ -49,7 +50,7 @@ pub(crate) struct BackupQueue(Mutex<VecDeque<Arc<Request>>>);
 impl BackupQueue {
     /// Locks the queue, and drops the requests whose callers have gone.
     fn lock(&self) -> MutexGuard<'_, VecDeque<Arc<Request>>> {
-        let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = lock(&self.0);
         queue.retain(is_waited_for);
         queue
     }

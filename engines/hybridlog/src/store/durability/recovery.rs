@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::lock;
 use ferrokit_storage::atomic_file::{join, remove_temporaries_of};
 use ferrokit_storage::object::open_tier;
 use ferrokit_storage::{Appended, DurableCore, Fs, Host, Log, LogConfig, LogPosition, identity};
@@ -166,9 +167,7 @@ impl Store {
         let damaged = Mutex::new(Vec::new());
         self.for_each_page(first..end, |page| {
             match tiers.segments.read_page(page) {
-                Err(error) if is_damage(&error) => {
-                    damaged.lock().unwrap_or_else(PoisonError::into_inner).push(page)
-                }
+                Err(error) if is_damage(&error) => lock(&damaged).push(page),
                 bytes => load_page(&bytes?, self.log.page_words_of(page)),
             }
             Ok(())
@@ -236,8 +235,7 @@ impl Store {
                 let linked = self.attempt("hybridlog.open", |guard| {
                     let table = self.table_for(&name, guard)?;
                     if table.is_shared(name.hash) {
-                        let mut unindexed =
-                            unindexed.lock().unwrap_or_else(PoisonError::into_inner);
+                        let mut unindexed = lock(&unindexed);
                         unindexed.entry(page).or_default().push(address);
                         return Ok(());
                     }

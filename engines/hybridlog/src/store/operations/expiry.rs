@@ -12,10 +12,11 @@
 //! there are none, the upkeep job removes the key later ([`ExpiredKeys`]).
 
 use std::collections::VecDeque;
+use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Mutex, PoisonError};
 
 use ferrokit_engine::{CommitTicket, Durability, ErrorKind, KeyspaceId, Result};
+use ferrokit_primitives::lock;
 use ferrokit_storage::Progress;
 
 use super::chain::{Append, Cold, Found, Lookup};
@@ -49,18 +50,18 @@ pub(crate) struct ExpiredKeys {
 impl ExpiredKeys {
     /// Queues a key, unless the queue is full.
     fn note(&self, physical: u64, key: &[u8]) {
-        let mut noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut noted = lock(&self.noted);
         if noted.len() < NOTED_MAX {
             noted.push_back((physical, key.into()));
         }
     }
 
     fn take(&self) -> Option<(u64, Box<[u8]>)> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner).pop_front()
+        lock(&self.noted).pop_front()
     }
 
     fn is_empty(&self) -> bool {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+        lock(&self.noted).is_empty()
     }
 
     /// Notes that there may be records with an expiry.

@@ -1,10 +1,11 @@
 //! [`Mailbox`]: how operations ask the upkeep job for work, and learn of its results.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Mutex, OnceLock, Weak};
 use std::task::Waker;
 
 use ferrokit_engine::{Error, Result};
+use ferrokit_primitives::lock;
 use ferrokit_storage::JobHandle;
 
 use crate::store::durability::backup::BackupQueue;
@@ -67,7 +68,7 @@ impl Mailbox {
 
     /// How often the upkeep job has failed.
     pub(crate) fn failure_count(&self) -> u64 {
-        self.failures().count
+        lock(&self.failures).count
     }
 
     /// Checks that the upkeep job has not failed since [`failure_count`](Self::failure_count) was
@@ -76,30 +77,26 @@ impl Mailbox {
     /// # Errors
     /// Its last failure.
     pub(crate) fn check_failure_since(&self, count: u64) -> Result<()> {
-        let failures = self.failures();
+        let failures = lock(&self.failures);
         failures.last.as_ref().filter(|_| failures.count != count).cloned().map_or(Ok(()), Err)
     }
 
     pub(super) fn report_failure(&self, error: Error) {
-        let mut failures = self.failures();
+        let mut failures = lock(&self.failures);
         failures.count += 1;
         failures.last = Some(error);
     }
 
     /// Answers the requests for an erasure up to this number.
     pub(super) fn end_erasure(&self, request: u64, result: Result<()>) {
-        *self.erasure_failure.lock().unwrap_or_else(PoisonError::into_inner) = result.err();
+        *lock(&self.erasure_failure) = result.err();
         self.erasures.serve(request);
     }
 
     /// Returns the result of the last erasure, which also covers all earlier requests.
     pub(crate) fn erasure_result(&self) -> Result<()> {
-        let failure = self.erasure_failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let failure = lock(&self.erasure_failure);
         failure.clone().map_or(Ok(()), Err)
-    }
-
-    fn failures(&self) -> MutexGuard<'_, Failures> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,10 +6,10 @@
 //! is dead. A write that finds no room compacts on its own thread. It is refused only when a whole
 //! round over the log makes no room.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::lock;
 use ferrokit_storage::Progress;
 
 use super::more_if;
@@ -44,7 +44,7 @@ impl Store {
     /// # Errors
     /// `OutOfSpace` if a whole round over the log makes none; `Busy` if an operation does not end.
     pub(crate) fn compact_for_write(&self, operation: &'static str, words: u64) -> Result<()> {
-        let mut compaction = self.memory_compaction.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut compaction = lock(&self.memory_compaction);
         if self.log.has_room(words) {
             return Ok(());
         }
@@ -78,7 +78,7 @@ impl Store {
 
     /// Lets the next write that lacks room compact again, even if the last round freed nothing.
     pub(crate) fn forget_fruitless_round(&self) {
-        let mut compaction = self.memory_compaction.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut compaction = lock(&self.memory_compaction);
         compaction.fruitless = None;
     }
 
@@ -109,7 +109,7 @@ impl Store {
         if !self.wants_compaction() {
             return Progress::Idle;
         }
-        let _compaction = self.memory_compaction.lock().unwrap_or_else(PoisonError::into_inner);
+        let _compaction = lock(&self.memory_compaction);
         // A failure here is met again by the write that needs the space.
         let is_compacted = (self.has_cleared_pages()
             && matches!(self.drop_cleared_memory(), Ok(true)))

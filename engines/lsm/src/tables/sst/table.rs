@@ -2,10 +2,11 @@
 //! memory. Data blocks and index partitions are read when they are needed.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Waker;
 
 use ferrokit_engine::{Error, ErrorKind, Op, Result};
+use ferrokit_primitives::lock;
 use ferrokit_storage::{BlockCodec, BlockContext, Compression, DamageLog, File, Fs};
 use smallvec::SmallVec;
 
@@ -94,16 +95,16 @@ impl TableContext {
 
     /// Takes the ids of obsolete tables that have no reader any more, and their cache slots.
     pub(crate) fn take_obsolete_tables(&self) -> Vec<(u64, Arc<Slots>)> {
-        std::mem::take(&mut *self.tables.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *lock(&self.tables))
     }
 
     /// Takes the ids of obsolete value files.
     pub(crate) fn take_obsolete_value_files(&self) -> Vec<u64> {
-        std::mem::take(&mut *self.value_files.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *lock(&self.value_files))
     }
 
     pub(crate) fn add_obsolete_value_file(&self, id: u64) {
-        self.value_files.lock().unwrap_or_else(PoisonError::into_inner).push(id);
+        lock(&self.value_files).push(id);
         self.wake_remover();
     }
 
@@ -111,24 +112,22 @@ impl TableContext {
     pub(crate) fn remove_file(&self, fs: &dyn Fs, path: String) {
         if let Err(error) = fs.remove_file(&path) {
             tracing::warn!(%error, "a file that is no longer needed could not be removed");
-            self.unremoved.lock().unwrap_or_else(PoisonError::into_inner).push(path);
+            lock(&self.unremoved).push(path);
         }
-        if let Some(waker) =
-            self.removal_waker.lock().unwrap_or_else(PoisonError::into_inner).take()
-        {
+        if let Some(waker) = lock(&self.removal_waker).take() {
             waker.wake();
         }
     }
 
     /// The paths of files whose removal has failed. `waker` is woken after the next removal.
     pub(crate) fn unremoved_files(&self, waker: Waker) -> Vec<String> {
-        *self.removal_waker.lock().unwrap_or_else(PoisonError::into_inner) = Some(waker);
-        self.unremoved.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        *lock(&self.removal_waker) = Some(waker);
+        lock(&self.unremoved).clone()
     }
 
     fn add(&self, table: &Table) {
         let entry = (table.id, Arc::clone(&table.slots));
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner).push(entry);
+        lock(&self.tables).push(entry);
         self.wake_remover();
     }
 
@@ -579,7 +578,7 @@ impl Table {
         if error.kind() != ErrorKind::Corruption {
             return Err(error);
         }
-        let mut rebuilt = self.rebuilt.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rebuilt = lock(&self.rebuilt);
         if let Some((_, partition)) = rebuilt.iter().find(|(of, _)| *of == number) {
             return Ok(partition.clone());
         }

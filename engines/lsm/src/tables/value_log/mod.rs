@@ -23,10 +23,10 @@ pub(crate) use footer::is_same;
 pub(crate) use writer::ValueWriter;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
-use ferrokit_primitives::leb128;
+use ferrokit_primitives::{leb128, lock};
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{Fs, OpenMode};
 
@@ -103,13 +103,9 @@ impl ValueLog {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<u64, Weak<ValueFile>>> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Opens a value file, or returns it if it is open already.
     fn open(&self, id: u64) -> Result<Arc<ValueFile>> {
-        if let Some(file) = self.lock().get(&id).and_then(Weak::upgrade) {
+        if let Some(file) = lock(&self.files).get(&id).and_then(Weak::upgrade) {
             return Ok(file);
         }
         // Opened without the lock, so that reading statistics does not wait for the device.
@@ -130,7 +126,7 @@ impl ValueLog {
             return Err(error.with_file(&path));
         }
         let file = Arc::new(ValueFile::new(id, file, file_bytes, &self.table_context)?);
-        let mut files = self.lock();
+        let mut files = lock(&self.files);
         if let Some(known) = files.get(&id).and_then(Weak::upgrade) {
             return Ok(known);
         }
@@ -173,7 +169,7 @@ impl ValueLog {
 
     /// The number of files and their total size.
     pub(crate) fn totals(&self) -> (u64, u64) {
-        let files = self.lock();
+        let files = lock(&self.files);
         let open = files.values().filter_map(Weak::upgrade);
         open.fold((0, 0), |(count, bytes), file| (count + 1, bytes + file.file_bytes()))
     }

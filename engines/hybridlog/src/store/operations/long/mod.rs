@@ -36,9 +36,10 @@ pub(crate) mod readers;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{KeyspaceId, Result, WriteBatch};
+use ferrokit_primitives::lock;
 
 use self::manifest::{MANIFEST_BYTES, push_owner, split_owner};
 pub(crate) use self::manifest::{Manifest, assemble, damaged, piece_of};
@@ -90,18 +91,10 @@ impl LongValues {
         Self { next_id: AtomicU64::new(first_id), ..Self::default() }
     }
 
-    fn lock_keys(&self) -> MutexGuard<'_, HashMap<(u64, u64), u64>> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lock_unlinked(&self) -> MutexGuard<'_, HashSet<u64>> {
-        self.unlinked.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the keys for a checkpoint. Forgets those of cleared physical keyspaces. Operations
     /// are paused.
     pub(crate) fn keys(&self, keyspaces: &KeyspaceMap) -> Vec<[u64; 3]> {
-        let mut keys = self.lock_keys();
+        let mut keys = lock(&self.keys);
         keys.retain(|(physical, _), _| keyspaces.by_id(*physical).is_some());
         self.has_keys.store(!keys.is_empty(), Ordering::Release);
         keys.iter().map(|((physical, hash), count)| [*physical, *hash, *count]).collect()
@@ -110,22 +103,22 @@ impl LongValues {
     /// Restores the keys from a checkpoint.
     pub(crate) fn set_keys(&self, keys: &[[u64; 3]]) {
         self.has_keys.store(!keys.is_empty(), Ordering::Relaxed);
-        *self.lock_keys() =
+        *lock(&self.keys) =
             keys.iter().map(|[physical, hash, n]| ((*physical, *hash), *n)).collect();
     }
 
     fn has_key(&self, name: &Name<'_>) -> bool {
         self.has_keys.load(Ordering::Acquire)
-            && self.lock_keys().contains_key(&(name.physical, name.hash.0))
+            && lock(&self.keys).contains_key(&(name.physical, name.hash.0))
     }
 
     fn add_key(&self, key: (u64, u64)) {
-        *self.lock_keys().entry(key).or_default() += 1;
+        *lock(&self.keys).entry(key).or_default() += 1;
         self.has_keys.store(true, Ordering::Release);
     }
 
     fn remove_key(&self, key: (u64, u64)) {
-        let mut keys = self.lock_keys();
+        let mut keys = lock(&self.keys);
         if let Entry::Occupied(mut count) = keys.entry(key) {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
@@ -170,7 +163,7 @@ impl Unlinked {
 
 impl Drop for Unlinked {
     fn drop(&mut self) {
-        self.values.lock_unlinked().remove(&self.manifest.id);
+        lock(&self.values.unlinked).remove(&self.manifest.id);
         if !self.is_linked.load(Ordering::Relaxed) {
             let words = self.manifest.words(self.written);
             self.log.count_dead_anywhere(words);
@@ -256,7 +249,7 @@ impl Store {
     fn begin_long_value(&self, name: &Name<'_>, len: usize) -> Unlinked {
         let id = self.long_values.next_id.fetch_add(1, Ordering::Relaxed);
         let manifest = Manifest { id, len, piece_bytes: self.piece_bytes(name.key) };
-        self.long_values.lock_unlinked().insert(id);
+        lock(&self.long_values.unlinked).insert(id);
         // Count the key before its record is linked. Without a directory that is not needed: every
         // write sees the old record.
         let counted = self.tiers.is_some().then_some((name.physical, name.hash.0));
@@ -372,7 +365,7 @@ impl Store {
         let Some(physical) = owner_of(name.physical) else { return Ok(true) };
         let id = Manifest::id_of(name.key).ok_or_else(damaged)?;
         // Check this before the key's record: a writer links the record before it removes the id.
-        let is_unlinked = self.long_values.lock_unlinked().contains(&id);
+        let is_unlinked = lock(&self.long_values.unlinked).contains(&id);
         if is_unlinked {
             return Ok(true);
         }
