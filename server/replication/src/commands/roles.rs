@@ -97,10 +97,8 @@ pub(super) fn failover(cx: &mut Context<'_>, replication: &Arc<Replication>) -> 
     }
     let failover = parse_failover(cx)?;
     let replicas = replication.replicas.all();
-    let is_target = |target: &Primary| {
-        replicas
-            .iter()
-            .find(|it| it.host.eq_ignore_ascii_case(&target.host) && it.port == target.port)
+    let is_target = |Primary { host, port }: &Primary| {
+        replicas.iter().find(|it| it.host.eq_ignore_ascii_case(host) && it.port == *port)
     };
     let obstacle = match failover.target.as_ref().map(is_target) {
         _ if order.failover.is_some() => Some("FAILOVER already in progress."),

@@ -6,8 +6,7 @@ use ferrokit_module::Outcome;
 use ferrokit_protocol::{SlotSet, shown};
 use ferrokit_redis::Refusal;
 use ferrokit_server_core::commands::context::Context;
-use ferrokit_server_core::configuration::settings::primary::parse_address;
-use ferrokit_server_core::configuration::settings::primary::parse_host;
+use ferrokit_server_core::configuration::settings::primary::{parse_address, parse_host};
 use ferrokit_server_core::system::lock;
 
 use crate::links::{self, ReplicationServices};
@@ -68,10 +67,8 @@ pub(super) fn replconf(cx: &mut Context<'_>, replication: &Arc<Replication>) -> 
             // Only the link of a replica sends these, and gets no answer.
             b"ack" | b"getack" => return Ok(()),
             _ => {
-                let option = shown(args.at(index));
-                return Err(Refusal::Text(
-                    format!("ERR Unrecognized REPLCONF option: {option}").into(),
-                ));
+                let text = format!("ERR Unrecognized REPLCONF option: {}", shown(args.at(index)));
+                return Err(Refusal::Text(text.into()));
             }
         }
     }
@@ -98,11 +95,10 @@ pub(super) async fn psync(cx: &mut Context<'_>, replication: &Arc<Replication>) 
     if !said.is_ferrokit {
         return psync_of_redis(cx, replication, said);
     }
-    let seat = said.seat.clone();
     if !said.takes_tenants && cx.services.tenants.is_used() {
         return Err(Refusal::Text(format!("NOMASTERLINK {NEEDS_UPGRADE}").into()));
     }
-    if seat.is_some_and(|seat| !replication.replicas.expects(&seat)) {
+    if said.seat.as_ref().is_some_and(|seat| !replication.replicas.expects(seat)) {
         return Err(Refusal::text("NOMASTERLINK This server is not the primary of that shard"));
     }
     cx.services.store().check_replicable()?;

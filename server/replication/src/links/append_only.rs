@@ -42,26 +42,19 @@ pub fn is_append_only(start: &[u8]) -> bool {
 pub fn files_in_manifest(text: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     let text = text.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(text);
     let mut files = Vec::new();
-    for (index, line) in text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).enumerate() {
+    for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii)) {
         if line.is_empty() || line.starts_with(b"#") {
             continue;
         }
         let words = split_line(line).unwrap_or_default();
         let field =
             |name: &[u8]| words.as_chunks().0.iter().find(|[it, _]| it == name).map(|[_, it]| it);
-        match (
-            field(b"file").filter(|name| !name.contains(&b'/')),
-            field(b"type").map(Vec::as_slice),
-        ) {
+        let name = field(b"file").filter(|name| !name.contains(&b'/'));
+        match (name, field(b"type").map(Vec::as_slice)) {
             (Some(name), Some(b"b")) => files.insert(0, name.clone()),
             (Some(name), Some(b"i")) => files.push(name.clone()),
             (Some(_), Some(b"h")) => {}
-            _ => {
-                return Err(format!(
-                    "line {} names no file of its directory with a type",
-                    index + 1
-                ));
-            }
+            _ => return Err(format!("line {number} names no file of its directory with a type")),
         }
     }
     if files.is_empty() { Err("it names no file".to_owned()) } else { Ok(files) }
@@ -210,9 +203,8 @@ impl Commands<'_> {
                     len
                 }
                 Ran::Failure(_, why) => {
-                    return Err(self
-                        .import
-                        .unsupported(&format!("at offset {}, {why}", self.offset)));
+                    let why = format!("at offset {}, {why}", self.offset);
+                    return Err(self.import.unsupported(&why));
                 }
             };
         self.done.commands += 1;

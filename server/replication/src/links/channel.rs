@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use super::fault::Result;
 use super::link::{Link, TICK};
-use crate::parameters::Compressing;
-use crate::parameters::ReplicationSettings;
+use crate::parameters::{Compressing, ReplicationSettings};
 use crate::state::framing::{Deframer, Framer};
 use crate::state::message::{FROM_PRIMARY_BYTES_MAX, FromReplica};
 

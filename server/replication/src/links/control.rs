@@ -85,11 +85,8 @@ fn hand_over(services: &ReplicationServices, order: &Order, failover: &Failover)
     let ends = replication.command_streams.ask_for_acks();
     let end_for = |replica: &Replica| ends.iter().find(|it| Some(it.edition) == replica.edition);
     let has_all = |replica: &Replica| {
-        let end = if replica.is_ferrokit() {
-            Some(offset)
-        } else {
-            end_for(replica).map(|it| it.position.offset)
-        };
+        let in_commands = end_for(replica).map(|it| it.position.offset);
+        let end = if replica.is_ferrokit() { Some(offset) } else { in_commands };
         replica.ack().zip(end).is_some_and(|(ack, end)| ack.offset >= end)
     };
     while !replication.role.is_outdated(order) {

@@ -48,6 +48,7 @@ pub(super) fn follow(
     hold: Option<LogHold>,
 ) -> Result<Infallible> {
     let Link { services, order, primary, .. } = link;
+    let host = &services.host;
     let store = services.store();
     let channel = &mut Channel::new(link)?;
     let message = channel.wait_for_message()?;
@@ -56,21 +57,17 @@ pub(super) fn follow(
     };
     let approval = examine(channel, own, &identity)?;
     let wants_compression = channel.wants_compression(round_trip);
-    let request = services.host.wait(request(services, order, own, &identity))?;
+    let request = host.wait(request(services, order, own, &identity))?;
     channel.send(FromReplica::Request(Request { wants_compression, ..request }))?;
     let answer = channel.wait_for_message()?;
     drop(hold);
     let source = identity.credentials.unwrap_or_default();
     let position = match FromPrimary::decode(&answer)? {
         FromPrimary::Continue(position) => {
-            services.host.wait(promotion::note_primary(services, primary))?;
+            host.wait(promotion::note_primary(services, primary))?;
             if own.progress.is_none() {
                 let lineage = &own.credentials.lineage;
-                services.host.wait(former_primary::rewind_lineage(
-                    store,
-                    lineage,
-                    &source.lineage,
-                ))?;
+                host.wait(former_primary::rewind_lineage(store, lineage, &source.lineage))?;
             }
             tracing::info!(%primary, "replication resumes from the log");
             Follower::at(channel, store, position).continue_at(position)?;
@@ -82,7 +79,7 @@ pub(super) fn follow(
                 let mut follower = Follower::at(channel, target, position);
                 follower.receive_all()?;
                 position = follower.position;
-                Ok(services.host.wait(records::load(target))?.unwrap_or(Progress::Unknown))
+                Ok(host.wait(records::load(target))?.unwrap_or(Progress::Unknown))
             })?;
             position
         }
@@ -187,28 +184,21 @@ impl<'f, 'l> Follower<'f, 'l> {
             self.handle(&message)?;
         }
         let position = replica.position.unwrap_or(self.position);
-        let order = self.channel.link.order;
-        self.services.host.wait(starting::finish_catching_up(
-            self.services,
-            order,
-            position,
-            replica.root.offset,
-        ))?;
+        let Link { services, order, .. } = self.channel.link;
+        let root_offset = replica.root.offset;
+        services.host.wait(starting::finish_catching_up(services, order, position, root_offset))?;
         Err(Fault::passing("the server has caught up"))
     }
 
     fn continue_at(&mut self, position: Position) -> Result<()> {
-        let services = self.services;
+        let Link { services, order, .. } = self.channel.link;
         self.position = position;
         // Offsets of another stream say nothing about this one.
         self.acked = Ack::default();
         services.state.stream.continue_tail(position);
         let root_offset = self.root_offset;
         self.store_progress(Progress::Ferrokit { position, root_offset, upstream: None })?;
-        services
-            .state
-            .role
-            .change_link(self.channel.link.order, |link| link.stream = Some(position.stream));
+        services.state.role.change_link(order, |link| link.stream = Some(position.stream));
         Ok(())
     }
 

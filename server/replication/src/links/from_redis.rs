@@ -71,7 +71,7 @@ pub(super) fn follow(mut link: Link<'_>, own: &Incumbent, start: RedisStart) -> 
 
 /// Replaces the data by the file that follows. Returns the database of the first command.
 fn sync(link: &mut Link<'_>, own: &Incumbent, source: RedisSource) -> Result<u32> {
-    let services = link.services;
+    let Link { services, order, primary, .. } = *link;
     if link.order.failover.is_some() {
         // The other server leads, even if its file never comes.
         services.state.role.note_fulfilled(link.order);
@@ -90,31 +90,27 @@ fn sync(link: &mut Link<'_>, own: &Incumbent, source: RedisSource) -> Result<u32
     let dataset = own.credentials.dataset.unwrap_or_else(|| Id::random(&*services.host.env.random));
     let kept = services.host.wait(own_definitions(services.store()));
     let mut database = None;
-    FullSync { services, order: link.order, primary: link.primary, own, dataset }.run(
-        approval,
-        |target| {
-            let loaded = load(link, target)?;
-            mark.map_or(Ok(()), |mark| read_end_mark(link, mark))?;
-            if source.keys.is_none() {
-                let counted = Source::Redis(RedisSource { keys: Some(loaded.keys), ..source });
-                incumbent::judge(link, own, counted)?;
-            }
-            let libraries: Vec<&[u8]> = loaded.libraries.iter().map(Vec::as_slice).collect();
-            services.host.wait(target.set_libraries(&libraries, &mut Tally::default()))?;
-            let mut fields = ShardFields::of_file(&loaded)?;
-            if let Some(kept) = kept {
-                fields.records.extend(kept.records);
-                fields.feeds = kept.feeds;
-            }
-            services.host.wait(importing::store_definitions(target, &loaded, fields))?;
-            services
-                .host
-                .wait(own.credentials.lineage.clone().begin_epoch(target, Cause::Replacement))?;
-            services.statistics.of_applier().changes.add(loaded.keys);
-            database = loaded.aux("repl-stream-db").and_then(|number| number.parse().ok());
-            Ok(Progress::Unknown)
-        },
-    )?;
+    FullSync { services, order, primary, own, dataset }.run(approval, |target| {
+        let loaded = load(link, target)?;
+        mark.map_or(Ok(()), |mark| read_end_mark(link, mark))?;
+        if source.keys.is_none() {
+            let counted = Source::Redis(RedisSource { keys: Some(loaded.keys), ..source });
+            incumbent::judge(link, own, counted)?;
+        }
+        let libraries: Vec<&[u8]> = loaded.libraries.iter().map(Vec::as_slice).collect();
+        services.host.wait(target.set_libraries(&libraries, &mut Tally::default()))?;
+        let mut fields = ShardFields::of_file(&loaded)?;
+        if let Some(kept) = kept {
+            fields.records.extend(kept.records);
+            fields.feeds = kept.feeds;
+        }
+        services.host.wait(importing::store_definitions(target, &loaded, fields))?;
+        let mut lineage = own.credentials.lineage.clone();
+        services.host.wait(lineage.begin_epoch(target, Cause::Replacement))?;
+        services.statistics.of_applier().changes.add(loaded.keys);
+        database = loaded.aux("repl-stream-db").and_then(|number| number.parse().ok());
+        Ok(Progress::Unknown)
+    })?;
     // It is -1 if the stream begins with a SELECT.
     Ok(services.store().database(database.unwrap_or(0).max(0))?.0)
 }

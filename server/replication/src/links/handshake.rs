@@ -42,17 +42,14 @@ pub(super) fn shake(link: &mut Link<'_>, own: &Incumbent) -> Result<Answer> {
     let has_followed_ferrokit = matches!(own.progress, Some(Progress::Ferrokit { .. }));
     let may_be_redis =
         !has_followed_ferrokit && link.order.seat.is_none() && link.order.failover.is_none();
-    let source =
-        if own.credentials.keys > 0 && may_be_redis { ask_redis_about_itself(link)? } else { None };
+    let asks = own.credentials.keys > 0 && may_be_redis;
+    let source = if asks { ask_redis_about_itself(link)? } else { None };
     // Before PSYNC, which makes Redis write all its data.
     if let Some(source) = source {
         incumbent::judge(link, own, Source::Redis(source))?;
     }
     if let Some(seat) = &link.order.seat {
-        let answer = ask(link, &["REPLCONF", "seat", &seat.text()])?;
-        if answer != "+OK" {
-            return Err(refused("REPLCONF", &answer));
-        }
+        demand(link, &["REPLCONF", "seat", &seat.text()], "OK")?;
     }
     let answer = ask_for_sync(link, own)?;
     let number = |word: &str| word.parse().ok();
@@ -78,14 +75,17 @@ pub(super) fn shake(link: &mut Link<'_>, own: &Incumbent) -> Result<Answer> {
 pub(super) fn ask_for_checkpoint(link: &mut Link<'_>, kind: &str) -> Result<Duration> {
     log_in(link)?;
     let round_trip = introduce(link)?;
-    let commands = [["REPLCONF", "checkpoint", kind], ["PSYNC", "?", "-1"]];
-    for (command, expected) in commands.iter().zip(["OK", GREETING]) {
-        let answer = ask(link, command)?;
-        if answer.strip_prefix('+') != Some(expected) {
-            return Err(refused(command[0], &answer));
-        }
-    }
+    demand(link, &["REPLCONF", "checkpoint", kind], "OK")?;
+    demand(link, &["PSYNC", "?", "-1"], GREETING)?;
     Ok(round_trip)
+}
+
+fn demand(link: &mut Link<'_>, command: &[&str], status: &str) -> Result<()> {
+    let answer = ask(link, command)?;
+    if answer.strip_prefix('+') != Some(status) {
+        return Err(refused(command[0], &answer));
+    }
+    Ok(())
 }
 
 fn ask(link: &mut Link<'_>, arguments: &[&str]) -> Result<String> {
@@ -121,15 +121,14 @@ fn introduce(link: &mut Link<'_>) -> Result<Duration> {
         [settings.replication().replica_announce_port.get(), own_port.get(), settings.port.get()];
     let port = ports.into_iter().find(|port| *port != 0).unwrap_or(0).to_string();
     let host = settings.replication().replica_announce_ip.to_text();
-    let takes_tenants = link.services.state.hooks.takes_tenants.load(Ordering::Relaxed);
-    let capabilities = ["eof", "psync2", CAPABILITY]
-        .into_iter()
-        .chain(takes_tenants.then_some(TENANTS_CAPABILITY));
-    let capabilities = Vec::from_iter(capabilities.map(|name| ["capa", name]));
+    let mut capabilities = vec!["REPLCONF", "capa", "eof", "capa", "psync2", "capa", CAPABILITY];
+    if services.state.hooks.takes_tenants.load(Ordering::Relaxed) {
+        capabilities.extend(["capa", TENANTS_CAPABILITY]);
+    }
     let mut commands = vec![
         vec!["PING"],
         vec!["REPLCONF", "listening-port", &port],
-        [["REPLCONF"].as_slice(), capabilities.as_flattened()].concat(),
+        capabilities,
         vec!["REPLCONF", "version", VALKEY_VERSION],
     ];
     commands.extend((!host.is_empty()).then(|| vec!["REPLCONF", "ip-address", &host]));

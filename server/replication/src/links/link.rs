@@ -198,13 +198,11 @@ impl<'l> Link<'l> {
         let mut awaited =
             [PollFd::new(self.stream.socket(), event), PollFd::new(&self.bell, PollFlags::IN)];
         match poll(&mut awaited, Some(&patience)) {
-            Ok(_) if !awaited[1].revents().is_empty() => {
-                self.bell.silence();
-                Ok(())
-            }
-            Ok(_) | Err(rustix::io::Errno::INTR) => Ok(()),
-            Err(errno) => Err(errno.into()),
+            Ok(_) if !awaited[1].revents().is_empty() => self.bell.silence(),
+            Ok(_) | Err(rustix::io::Errno::INTR) => {}
+            Err(errno) => return Err(errno.into()),
         }
+        Ok(())
     }
 
     pub(super) fn check_wanted(&self) -> io::Result<()> {

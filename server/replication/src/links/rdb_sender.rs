@@ -23,6 +23,7 @@ use ferrokit_server_core::system::pool::Stop;
 use ferrokit_server_core::system::rounds::next_round;
 use ferrokit_server_core::tenants::{Catalog, Tenant};
 use tokio::io::AsyncWriteExt;
+use tokio::time::timeout;
 
 use super::ReplicationServices;
 use super::fault::{self, Fault};
@@ -42,54 +43,47 @@ pub(super) async fn send(
     client: &Client,
     introduction: Introduction,
 ) -> fault::Result<()> {
+    let mut write = async |bytes: &[u8]| {
+        if client.ending() != Ending::Open {
+            return Err(Fault::passing("the connection was killed"));
+        }
+        let secs = services.settings.replication().repl_timeout.get_unsigned();
+        let written = timeout(Duration::from_secs(secs), transport.write_all(bytes)).await;
+        Ok(written.map_err(|_| Fault::passing("it has taken nothing for repl-timeout"))??)
+    };
     let shared = Arc::clone(services);
     let id = client.id;
     let names_slots = introduction.wanted_slots.is_some();
-    let mut making = services
-        .pool
-        .spawn_blocking(COPIES, move |stop| make_file(&shared, id, &introduction, &stop))?;
+    let work = move |stop| make_file(&shared, id, &introduction, &stop);
+    let mut making = services.pool.spawn_blocking(COPIES, work)?;
     let made = loop {
-        match tokio::time::timeout(KEEP_ALIVE_TIME, &mut making).await {
+        match timeout(KEEP_ALIVE_TIME, &mut making).await {
             Ok(made) => break made?,
-            Err(_) => write(services, &mut transport, client, b"\n").await?,
+            Err(_) => write(b"\n").await?,
         }
     };
     let (mut file, slots) = match made {
         Ok(made) => made,
         Err(error) => {
             let fault = Fault::from(error);
-            write(services, &mut transport, client, format!("-ERR {fault}\r\n").as_bytes()).await?;
+            write(format!("-ERR {fault}\r\n").as_bytes()).await?;
             return Err(fault);
         }
     };
     if names_slots {
-        write(services, &mut transport, client, format!("+{slots}\r\n").as_bytes()).await?;
+        write(format!("+{slots}\r\n").as_bytes()).await?;
     }
     let length = format!("${}\r\n", file.metadata()?.len());
-    write(services, &mut transport, client, length.as_bytes()).await?;
+    write(length.as_bytes()).await?;
     file.rewind()?;
     let mut buffer = vec![0; WRITE_BYTES];
     loop {
         match file.read(&mut buffer)? {
             0 => return Ok(()),
-            len => write(services, &mut transport, client, &buffer[..len]).await?,
+            len => write(&buffer[..len]).await?,
         }
         next_round().await;
     }
-}
-
-async fn write(
-    services: &ReplicationServices,
-    transport: &mut Box<dyn Transport>,
-    client: &Client,
-    bytes: &[u8],
-) -> fault::Result<()> {
-    if client.ending() != Ending::Open {
-        return Err(Fault::passing("the connection was killed"));
-    }
-    let patience = Duration::from_secs(services.settings.replication().repl_timeout.get_unsigned());
-    let written = tokio::time::timeout(patience, transport.write_all(bytes)).await;
-    Ok(written.map_err(|_| Fault::passing("it has taken nothing for repl-timeout"))??)
 }
 
 /// The slots of a server in cluster mode. A backup takes slots only from their primary.
@@ -150,14 +144,8 @@ fn make_file(
             aux_fields: extent.aux_fields.clone(),
             ..SaveOptions::default()
         };
-        host.wait(rdb::save_selected(
-            store,
-            &|key| extent.has(key),
-            &libraries,
-            &mut file,
-            options,
-            &mut |_| {},
-        ))?;
+        let has = |key: &[u8]| extent.has(key);
+        host.wait(rdb::save_selected(store, &has, &libraries, &mut file, options, &mut |_| {}))?;
         Ok(file)
     };
     let mut saved = save(&store, Format::Common);

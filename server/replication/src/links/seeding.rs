@@ -17,9 +17,9 @@ use super::channel::Channel;
 use super::fault::{Fault, Result};
 use super::link::Link;
 use super::{ReplicationServices, handshake};
-use crate::state::message::{FromPrimary, FromReplica, Request};
+use crate::state::message::{FromPrimary, FromReplica, Identity, Request};
 use crate::state::records::{
-    Contact, Dataset, Id, OwnStream, PRIMARY_KEY, Position, Progress, Record, ReplicaCount,
+    Contact, Dataset, OwnStream, PRIMARY_KEY, Position, Progress, Record, ReplicaCount,
     UNLOGGED_KEY,
 };
 use crate::state::role::Phase;
@@ -109,7 +109,7 @@ impl Seed<'_> {
         tracing::info!(primary = %self.primary, "a full sync begins, by a checkpoint");
         self.services.state.role.change_link(channel.link.order, |link| link.phase = Phase::Sync);
         self.receive_files(&mut channel)?;
-        self.adopt(identity.stream.id, history, identity.dataset)?;
+        self.adopt(&identity, history)?;
         fs.rename(&self.staging, &join(&self.directory, WHOLE_NAME))?;
         fs.sync_dir(&self.directory)?;
         move_up(&**fs, &self.directory)?;
@@ -156,7 +156,7 @@ impl Seed<'_> {
     }
 
     /// Makes the copy a replica's store. That also shows that it opens with the options here.
-    fn adopt(&self, stream: Id, history: u64, dataset: Dataset) -> Result<()> {
+    fn adopt(&self, of: &Identity<'_>, history: u64) -> Result<()> {
         let host = &self.services.host;
         let settings = &self.services.settings;
         let clock = Arc::new(StoppableClock::stopped(Arc::clone(&host.env.clock)));
@@ -166,18 +166,12 @@ impl Seed<'_> {
         let url = format!("{}:{options}", url.split(':').next().unwrap_or_default());
         let engine = ferrokit_engines::open_at(&stopped, &url, &self.staging)?;
         let store = Store::without_accesses(engine, &host.env);
-        let recorded = host.wait(self.write_records(&store, stream, history, dataset));
+        let recorded = host.wait(self.write_records(&store, of, history));
         let closed = host.wait(store.engine().close());
         recorded.and(Ok(closed?))
     }
 
-    async fn write_records(
-        &self,
-        store: &Store,
-        stream: Id,
-        history: u64,
-        dataset: Dataset,
-    ) -> Result<()> {
+    async fn write_records(&self, store: &Store, of: &Identity<'_>, history: u64) -> Result<()> {
         if store.has_unfinished_commit().await?
             || !store.partitions_within_commit().await?.is_empty()
         {
@@ -186,10 +180,10 @@ impl Seed<'_> {
         let forks = changes_of(store)?.history().map(|it| it.forks).unwrap_or_default();
         let fork = forks.first().filter(|(left, _)| *left == history);
         let offset = fork.ok_or_else(|| Fault::passing("the checkpoint has no position"))?.1.0;
-        let position = Position { stream, history, offset };
+        let position = Position { stream: of.stream.id, history, offset };
         let progress =
             Progress::Ferrokit { position, root_offset: offset, upstream: None }.encode();
-        let dataset = Dataset { is_copy: true, ..dataset }.encode();
+        let dataset = Dataset { is_copy: true, ..of.dataset }.encode();
         let address = self.primary.to_string();
         let records = [
             (OwnStream::KEY, None),
@@ -201,9 +195,8 @@ impl Seed<'_> {
             (PRIMARY_KEY, Some(address.as_bytes())),
         ];
         rdb::mark_used(store).await?;
-        Ok(store
-            .committed(store.set_replication_records(&records, Durability::Synced).await?)
-            .await?)
+        let ticket = store.set_replication_records(&records, Durability::Synced).await?;
+        Ok(store.committed(ticket).await?)
     }
 }
 

@@ -146,9 +146,8 @@ async fn greet(
     let services = outlet.services;
     let allotments = &services.store().allotments().await?;
     let credentials = Some(services.state.credentials(services.store()).await?.into());
-    outlet
-        .send(FromPrimary::Identity(Identity { dataset, stream, allotments, credentials }))
-        .await?;
+    let identity = Identity { dataset, stream, allotments, credentials };
+    outlet.send(FromPrimary::Identity(identity)).await?;
     loop {
         match inlet.next().await? {
             FromReplica::Request(request) => {

@@ -67,10 +67,8 @@ pub(super) async fn send_all(
         let keyspace = first.get().first_name;
         let mut listing = first.get().listing.clone();
         let mut encode = |key: &[u8], Entry { value, expire_at, .. }: Entry<'_>| {
-            encode_delta(
-                &mut entries,
-                &Delta::Change(Change::Put { keyspace, key, value, expire_at }),
-            );
+            let put = Change::Put { keyspace, key, value, expire_at };
+            encode_delta(&mut entries, &Delta::Change(put));
         };
         listing.next_entries(outlet.services.store(), name, budget, &mut encode).await?;
         let rearrangements = outlet.catch_up(&mut *feed).await?;

@@ -189,18 +189,15 @@ impl FromReplica {
         match *self {
             Self::Request(Request { position, upstream, wants_compression }) => {
                 out.raw(b"R").optional(position, Position::write);
-                out.optional(upstream, Position::write).flag(wants_compression)
+                out.optional(upstream, Position::write).flag(wants_compression);
             }
-            Self::Objection(ref credentials) => {
-                credentials.write(out.raw(b"O"));
-                &mut out
-            }
-            Self::Heartbeat => out.raw(b"H"),
+            Self::Objection(ref credentials) => credentials.write(out.raw(b"O")),
+            Self::Heartbeat => _ = out.raw(b"H"),
             Self::Ack { stream, ack: Ack { offset, synced_offset, root_offset } } => {
                 stream.write(out.raw(b"A"));
-                out.number(offset).number(synced_offset).number(root_offset)
+                out.number(offset).number(synced_offset).number(root_offset);
             }
-        };
+        }
         out.0
     }
 

@@ -125,18 +125,11 @@ impl Replication {
     pub fn new(assembly: &Assembly) -> Self {
         let env = &assembly.host.env;
         let settings = &assembly.settings;
-        let replicas = Arc::new(Replicas::new(Arc::clone(&env.clock)));
-        let command_streams = Arc::new(CommandStreams::new(env, settings));
         Self {
-            role: Role::new(
-                settings,
-                Arc::clone(&assembly.role),
-                Arc::clone(&assembly.pause),
-                Arc::clone(&env.clock),
-            ),
-            replicas,
+            role: Role::new(assembly),
+            replicas: Arc::new(Replicas::new(Arc::clone(&env.clock))),
             stream: Stream::new(env),
-            command_streams,
+            command_streams: Arc::new(CommandStreams::new(env, settings)),
             counts: Counts::default(),
             introductions: PerClient::default(),
             hooks: Hooks::default(),

@@ -83,13 +83,8 @@ impl Replication {
             return Ok(());
         }
         Lineage::default().store(store).await?;
-        let mut forgotten = vec![
-            (UNLOGGED_KEY, None),
-            (OwnStream::KEY, None),
-            (Progress::KEY, None),
-            (Contact::KEY, None),
-            (ReplicaCount::KEY, None),
-        ];
+        let keys = [UNLOGGED_KEY, OwnStream::KEY, Progress::KEY, Contact::KEY, ReplicaCount::KEY];
+        let mut forgotten = Vec::from(keys.map(|key| (key, None)));
         forgotten.extend((!self.role.is_replica()).then_some((Dataset::KEY, None)));
         store.set_replication_records(&forgotten, Durability::Os).await.map(drop)
     }

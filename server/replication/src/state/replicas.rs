@@ -127,7 +127,7 @@ impl Replica {
 }
 
 /// What WAIT or WAITAOF waits for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Quorum {
     pub replicas: usize,
     pub offset: u64,
@@ -289,8 +289,7 @@ impl Replicas {
 
     /// Completes when a node has the writes before an offset. `None`: all required ones.
     pub async fn reached_by(&self, node: Option<u64>, offset: u64) {
-        let quorum =
-            Quorum { replicas: 0, offset, command_ends: Ends::default(), is_synced: false };
+        let quorum = Quorum { offset, ..Quorum::default() };
         let is_reached = || match node {
             Some(node) => self.does_node_have(node, quorum),
             None => self.do_required_have(quorum),
@@ -301,8 +300,7 @@ impl Replicas {
     /// Completes when the required replicas have the writes before an offset, and all that could
     /// take over and were heard lately. Only an acknowledgement makes it look again.
     pub async fn reached_by_online(&self, offset: u64, silence_max: Duration) {
-        let quorum =
-            Quorum { replicas: 0, offset, command_ends: Ends::default(), is_synced: false };
+        let quorum = Quorum { offset, ..Quorum::default() };
         let is_online = |it: &Replica| {
             it.is_ferrokit() && it.ack().is_some() && self.silence_of(it) <= silence_max
         };

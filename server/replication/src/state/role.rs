@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use ferrokit_engine::Clock;
 use ferrokit_server_core::clients::pause::Pause;
-use ferrokit_server_core::commands::seams::RoleFlags;
+use ferrokit_server_core::commands::seams::{Assembly, RoleFlags};
 use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::configuration::settings::primary::{Primary, ReplicaOf};
 use ferrokit_server_core::system::lock;
@@ -147,25 +147,19 @@ pub struct Role {
 }
 
 impl Role {
-    pub fn new(
-        settings: &Arc<Settings>,
-        flags: Arc<RoleFlags>,
-        pause: Arc<Pause>,
-        clock: Arc<dyn Clock>,
-    ) -> Self {
+    pub fn new(assembly: &Assembly) -> Self {
+        let Assembly { settings, role: flags, pause, host, .. } = assembly;
         let primary = settings.replication().replicaof.get().0.clone();
         flags.set_replica(primary.is_some());
+        let order = Order { primary, ..Order::default() };
         Self {
-            state: Mutex::new(State {
-                order: Order { primary, ..Order::default() },
-                ..State::default()
-            }),
+            state: Mutex::new(State { order, ..State::default() }),
             changed: Condvar::new(),
             number: AtomicU64::new(0),
-            flags,
+            flags: Arc::clone(flags),
             settings: Arc::clone(settings),
-            pause,
-            clock,
+            pause: Arc::clone(pause),
+            clock: Arc::clone(&host.env.clock),
         }
     }
 
@@ -203,16 +197,8 @@ impl Role {
             return false;
         }
         let is_repeated = is_same && (before.is_repeated || !before.is_confirmed);
-        self.give(
-            &mut state,
-            Order {
-                primary,
-                is_confirmed: true,
-                is_from_sentinel,
-                is_repeated,
-                ..Order::default()
-            },
-        );
+        let confirmed = Order { is_confirmed: true, ..Order::default() };
+        self.give(&mut state, Order { primary, is_from_sentinel, is_repeated, ..confirmed });
         true
     }
 
@@ -258,12 +244,8 @@ impl Role {
         if !self.settings.cluster_enabled.get() && !order.is_starting {
             self.settings.replication().replicaof.put(Arc::new(ReplicaOf(order.primary.clone())));
         }
-        state.link = LinkStatus {
-            stream: state.link.stream,
-            offset: state.link.offset,
-            term: state.link.term,
-            ..LinkStatus::default()
-        };
+        let LinkStatus { stream, offset, term, .. } = state.link;
+        state.link = LinkStatus { stream, offset, term, ..LinkStatus::default() };
         state.order = Order { number: self.number.fetch_add(1, Ordering::SeqCst) + 1, ..order };
         self.announce(state);
     }

@@ -10,9 +10,8 @@ use ferrokit_server_core::system::pool::Task;
 
 use super::expiries::Expiries;
 use super::obstacles;
-use crate::links::ReplicationServices;
-use crate::links::SENDERS;
 use crate::links::fault::{Fault, Result};
+use crate::links::{ReplicationServices, SENDERS};
 use crate::state::command_streams::{CommandStream, Reader};
 
 const UPKEEP_TIME: Duration = Duration::from_millis(500);

@@ -69,17 +69,15 @@ pub(super) async fn serve(
     };
     let membership = replication.replicas.add(client, introduction, Some(edition));
     let replica = &*membership.replica;
-    let queue = RefCell::new(Queue::new(services, reader, replica.client.id));
+    let queue = RefCell::new(Queue::new(services, reader));
     let link = Link { services, replica, stream, queue };
     let sending = async {
         if is_resumed {
             link.resume(&mut output).await?;
         } else {
             link.sync(&mut output).await?;
-            replication
-                .counts
-                .refused_resumptions
-                .fetch_add(asked.is_some().into(), Ordering::Relaxed);
+            let counts = &replication.counts;
+            counts.refused_resumptions.fetch_add(asked.is_some().into(), Ordering::Relaxed);
         }
         link.send_for_ever(&mut output).await
     };
@@ -144,7 +142,7 @@ impl Link<'_> {
     /// The whole file is made before the answer, so that a refusal can still name its keys.
     async fn sync(&self, output: &mut Output<'_>) -> Result<()> {
         let services = self.services;
-        let id = self.queue.borrow().reader().id;
+        let id = self.queue.borrow().reader.id;
         let making = snapshot::make(services, self.stream, id, self.replica.client.id);
         let mut making = std::pin::pin!(making);
         let made = loop {
@@ -190,7 +188,7 @@ impl Link<'_> {
             self.queue.borrow_mut().take(WRITE_BYTES, &mut buffer)?;
             output.send(&buffer).await?;
             if buffer.is_empty() {
-                let news = self.queue.borrow().reader().news();
+                let news = self.queue.borrow().reader.news();
                 self.wait_unless_urged(news).await;
             } else if self.queue.borrow().is_spooling() || buffer.len() == WRITE_BYTES {
                 self.wait_unless_urged(ferrokit_server_core::system::rounds::next_round()).await;

@@ -20,10 +20,9 @@ const MOVED_BYTES: usize = 256 << 10;
 
 pub(super) struct Queue<'s> {
     services: &'s ReplicationServices,
-    client: u64,
     /// The bytes before those of the reader.
     spool: VecDeque<SpoolFile>,
-    reader: Reader<'s>,
+    pub(super) reader: Reader<'s>,
 }
 
 struct SpoolFile {
@@ -33,12 +32,8 @@ struct SpoolFile {
 }
 
 impl<'s> Queue<'s> {
-    pub(crate) fn new(services: &'s ReplicationServices, reader: Reader<'s>, client: u64) -> Self {
-        Self { services, client, spool: VecDeque::new(), reader }
-    }
-
-    pub(super) fn reader(&self) -> &Reader<'s> {
-        &self.reader
+    pub(crate) fn new(services: &'s ReplicationServices, reader: Reader<'s>) -> Self {
+        Self { services, spool: VecDeque::new(), reader }
     }
 
     pub(super) fn is_spooling(&self) -> bool {
@@ -104,7 +99,7 @@ impl<'s> Queue<'s> {
     }
 
     fn new_file(&self) -> Result<SpoolFile> {
-        let name = format!("temp-spool-{}-{}", std::process::id(), self.client);
+        let name = format!("temp-spool-{}-{}", std::process::id(), self.reader.client);
         let path = join(&self.services.settings.dir.to_text(), &name);
         let file =
             File::options().read(true).write(true).create(true).truncate(true).open(&path)?;

@@ -180,14 +180,11 @@ impl Tap for CommandStreams {
             }
             for stream in self.open_ones() {
                 if !suits_all {
-                    let abilities = stream
-                        .edition
-                        .abilities(*self.settings.replication().repl_redis_features.get());
+                    let features = *self.settings.replication().repl_redis_features.get();
+                    let abilities = stream.edition.abilities(features);
                     commit.clear();
-                    changes
-                        .clone()
-                        .filter(|it| !abilities.skips(it))
-                        .for_each(|it| commit.add(&it));
+                    let kept = changes.clone().filter(|it| !abilities.skips(it));
+                    kept.for_each(|it| commit.add(&it));
                 }
                 stream.append_commit(commit, cut_count);
             }

@@ -322,7 +322,7 @@ impl Drop for CommitMarks<'_> {
 pub(crate) struct Reader<'s> {
     pub stream: &'s CommandStream,
     pub id: Id,
-    client: u64,
+    pub client: u64,
     offset: u64,
 }
 
