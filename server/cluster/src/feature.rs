@@ -120,8 +120,7 @@ impl Feature for ClusterMode {
 
     async fn info(&self, cx: &Context<'_>, section: &str, out: &mut Text) {
         if section == "cluster" {
-            let link = self.cluster.replication.role.link();
-            let status = self.cluster.status(&cx.services.settings, &link, cx.services.monotonic());
+            let status = self.cluster.status(cx.services);
             status.into_iter().for_each(|(name, value)| out.field(name, value));
             out.field("cluster_forwarded_requests", sum(cx, |it| &it.forwarded));
         }

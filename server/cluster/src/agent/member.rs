@@ -56,17 +56,12 @@ impl Member {
             Duty::StandBy => Order { is_standing_by: true, ..confirmed },
             Duty::Lead { source, .. } => {
                 // Each restart and failover repeats this duty. Only REPLICAOF confirms the source.
-                Order {
-                    primary: source.and_then(|it| primary(it.host, it.port)),
-                    ..Order::default()
-                }
+                let primary = source.and_then(|it| primary(it.host, it.port));
+                Order { primary, ..Order::default() }
             }
             Duty::Follow { term, primary: it } => {
-                let port = if self.services.settings.tls_replication.get() {
-                    it.tls_port
-                } else {
-                    it.port
-                };
+                let uses_tls = self.services.settings.tls_replication.get();
+                let port = if uses_tls { it.tls_port } else { it.port };
                 Order { primary: primary(it.host, port), seat: Some(self.seat(term)), ..confirmed }
             }
         }
@@ -130,11 +125,8 @@ impl Data for Member {
         let replicas = &self.services.state.replication.replicas;
         let follower = |replica: &Arc<Replica>| {
             let node = replicas.node_of(replica)?;
-            Some(Follower {
-                node,
-                offset: replica.ack()?.offset,
-                silence: replicas.silence_of(replica),
-            })
+            let offset = replica.ack()?.offset;
+            Some(Follower { node, offset, silence: replicas.silence_of(replica) })
         };
         replicas.all().iter().filter_map(follower).collect()
     }

@@ -37,8 +37,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use self::member::Member;
-use crate::parameters::ClusterSettings;
-use crate::parameters::PEER_PORT_OFFSET;
+use crate::parameters::{ClusterSettings, PEER_PORT_OFFSET};
 use crate::state::Clustering;
 
 /// Both threads have runtimes of their own, whose end also ends the tasks of Raft and of gRPC.
@@ -66,10 +65,8 @@ impl Preparation {
     pub(crate) fn new(services: &Services, has_free_port: bool) -> Result<Self> {
         let settings = &services.settings;
         if settings.replication().replicaof.get().0.is_some() {
-            return Err(Error::invalid(
-                "--replicaof",
-                "in a cluster, CLUSTER REPLICATE makes a replica",
-            ));
+            let why = "in a cluster, CLUSTER REPLICATE makes a replica";
+            return Err(Error::invalid("--replicaof", why));
         }
         let listeners = listen_for_peers(settings, has_free_port)?;
         let security = security(settings)?;
@@ -174,7 +171,7 @@ fn open_agent(
     let peer_port = address.map_err(failed)?.map_or(0, |address| address.port());
     let member = Arc::new(services.host.wait(Member::new(services, peer_port))?);
     let agent = services.host.wait(Agent::open(config, member, Arc::clone(&cluster.gate)))?;
-    cluster.set_agent(&agent);
+    cluster.agent.get_or_init(|| Arc::downgrade(&agent));
     Ok(agent)
 }
 
@@ -233,10 +230,8 @@ async fn close_moved_channels(services: &ClusterServices) {
             services.state.usage.reset(&foreign);
             let awake = services.awake_tenants.all();
             for services in awake.iter().chain([&services.core]) {
-                services
-                    .clients
-                    .pubsub
-                    .close_shard_channels(|name| foreign.contains(slot_of(name)));
+                let pubsub = &services.clients.pubsub;
+                pubsub.close_shard_channels(|name| foreign.contains(slot_of(name)));
             }
         }
     }

@@ -39,23 +39,20 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .tips(VARYING)
         .summary("Answers 1 if the Raft group takes a server for failed, and otherwise 0.")
         .arguments("node-id:string")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
     group
         .scoped(Scope::Tenant)
         .immediate_with("cluster|info", Exactly(2), mode, info)
         .flags(Flags::LOADING | Flags::STALE)
         .tips(VARYING)
         .summary("Shows how the cluster is doing.")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
     group
         .scoped(Scope::Tenant)
         .immediate_with("cluster|myid", Exactly(2), mode, my_id)
         .flags(Flags::LOADING | Flags::STALE)
         .summary("Tells the ID of this node.")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
     group
         .scoped(Scope::Tenant)
         .immediate_with("cluster|myshardid", Exactly(2), mode, my_shard_id)
@@ -70,8 +67,7 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .flags(Flags::LOADING | Flags::STALE)
         .tips(VARYING)
         .summary("Lists the nodes and the slots each serves.")
-        .complexity(FOR_EACH_NODE)
-        .since("3.0.0");
+        .complexity(FOR_EACH_NODE);
     group
         .immediate_with("cluster|replicas", Exactly(3), mode, replicas)
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
@@ -95,7 +91,6 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .summary("The former name of CLUSTER REPLICAS.")
         .arguments("node-id:string")
         .complexity(FOR_EACH_NODE)
-        .since("3.0.0")
         .replaced("5.0.0", "`CLUSTER REPLICAS`");
     group
         .scoped(Scope::Tenant)
@@ -104,7 +99,6 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .tips(VARYING)
         .summary("Lists ranges of slots with the nodes that serve them.")
         .complexity(FOR_EACH_NODE)
-        .since("3.0.0")
         .changed("4.0.0", "Nodes are shown with their IDs.")
         .changed("7.0.0", "Nodes are shown with further addresses.")
         .replaced("7.0.0", "`CLUSTER SHARDS`");
@@ -129,10 +123,7 @@ fn my_shard_id(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
 
 fn info(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     let mut text = String::new();
-    let link = mode.cluster()?.replication.role.link();
-    for (name, value) in
-        mode.cluster()?.status(&cx.services.settings, &link, cx.services.monotonic())
-    {
+    for (name, value) in mode.cluster()?.status(cx.services) {
         if cx.services.tenancy.is_none() || SHOWN_TO_TENANTS.contains(&name) {
             _ = write!(text, "{name}:{value}\r\n");
         }
@@ -172,25 +163,16 @@ fn line(cx: &Context<'_>, view: &View, server: &Server) -> String {
         flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| *flag).collect();
     let primary = view.map.primary_of(server.shard).filter(|_| led.is_none());
 
-    let mut line = format!(
-        "{} {}:{}@{}",
-        server.name,
-        endpoints.ip(server),
-        endpoints.port(server),
-        profile.peer_port
-    );
+    let address = format!("{}:{}", endpoints.ip(server), endpoints.port(server));
+    let mut line = format!("{} {address}@{}", server.name, profile.peer_port);
     if !profile.hostname.is_empty() {
         _ = write!(line, ",{}", profile.hostname);
     }
     let heard = if server.is_failed { 0 } else { cx.services.host.env.clock.now().0 };
     let term = view.map.shard_of(server.node).map_or(0, |shard| shard.term);
     let link = if server.is_failed { "disconnected" } else { "connected" };
-    _ = write!(
-        line,
-        " {} {} 0 {heard} {term} {link}",
-        flags.join(","),
-        primary.map_or("-", |it| &it.name)
-    );
+    let primary_name = primary.map_or("-", |it| &it.name);
+    _ = write!(line, " {} {primary_name} 0 {heard} {term} {link}", flags.join(","));
     if let Some(shard) = led.filter(|shard| !shard.slot_bounds.is_empty()) {
         _ = write!(line, " {}", shard.slots());
     }

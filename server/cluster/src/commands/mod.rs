@@ -42,12 +42,11 @@ const DECIDED: Flags = Flags::ADMIN
     .union(Flags::LOADING);
 
 pub(crate) fn declare(commands: &mut Commands, mode: &Mode) {
-    let mut group = commands.group("cluster", Categories::empty());
+    let mut group = commands.group("cluster", Categories::empty()).since("3.0.0");
     group
         .scoped(Scope::Tenant)
         .container("cluster")
-        .summary("Describes the cluster and its hash slots.")
-        .since("3.0.0");
+        .summary("Describes the cluster and its hash slots.");
     group.scoped(Scope::Tenant).help("cluster|help").since("5.0.0");
     describing::declare(&mut group, mode);
     slots::declare(&mut group, mode);
@@ -106,9 +105,16 @@ async fn with_agent<T>(
     })
 }
 
+/// Runs `work` as [`with_agent`] does, and answers OK.
+async fn act(
+    cx: &mut Context<'_>,
+    mode: &Mode,
+    work: impl AsyncFnOnce(&Agent) -> Result<(), MapError>,
+) -> Outcome {
+    with_agent(cx, mode, work).await.map(|()| cx.reply.ok())
+}
+
 /// Asks the Raft group, and answers OK.
 async fn decide(cx: &mut Context<'_>, mode: &Mode, order: Order) -> Outcome {
-    with_agent(cx, mode, async |agent| agent.order(order).await).await?;
-    cx.reply.ok();
-    Ok(())
+    act(cx, mode, async |agent| agent.order(order).await).await
 }

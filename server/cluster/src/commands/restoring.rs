@@ -44,13 +44,8 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
 
 async fn restore(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     let agent = mode.cluster()?.agent()?;
-    if mode
-        .cluster()?
-        .regions
-        .open
-        .load_full()
-        .is_some_and(|it| !it.region.status().peers.is_empty())
-    {
+    let regions = &mode.cluster()?.regions;
+    if regions.open.load_full().is_some_and(|it| !it.region.status().peers.is_empty()) {
         return Err(error("Other regions would not get the keys: restore into new servers"));
     }
     if cx.args.is(2, "tenants") && cx.args.len() == 3 {

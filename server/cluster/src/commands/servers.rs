@@ -18,9 +18,8 @@ use ferrokit_slots::wire::{Shard, Source};
 use ferrokit_slots::{SlotSet, View, join_address};
 use subtle::ConstantTimeEq;
 
-use super::{DECIDED, Mode, decide, error, named, view, with_agent};
-use crate::parameters::ClusterSettings;
-use crate::parameters::PEER_PORT_OFFSET;
+use super::{DECIDED, Mode, act, decide, error, named, view, with_agent};
+use crate::parameters::{ClusterSettings, PEER_PORT_OFFSET};
 use crate::state::slot_keys;
 
 /// How long a command waits for this server to act on a decision, or to learn of a new server.
@@ -33,22 +32,19 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .tips(&["nondeterministic_output"])
         .summary("Tells the epoch of this shard. The Raft group keeps it unique.")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
     group
         .command_with("cluster|failover", AtLeast(2), mode, failover)
         .flags(DECIDED)
         .summary("Makes this replica the primary of its shard.")
         .arguments("[options(force=FORCE|takeover=TAKEOVER)]")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
     group
         .command_with("cluster|forget", Exactly(3), mode, forget)
         .flags(DECIDED)
         .summary("Removes a server from the whole cluster.")
         .arguments("node-id:string")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
     group
         .immediate_with("cluster|forwarded", AtLeast(2), mode, forwarded)
         .flags(Flags::NO_AUTH | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE | Flags::ALLOW_BUSY)
@@ -62,8 +58,7 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .flags(DECIDED)
         .summary("Makes one cluster with another server. One of the two must be alone.")
         .arguments("ip:string port:integer [cluster-bus-port:integer@4.0.0]")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
     group
         .command_with("cluster|recover", Exactly(2), mode, recover)
         .flags(DECIDED)
@@ -75,28 +70,24 @@ pub(super) fn declare(group: &mut Group<'_>, mode: &Mode) {
         .flags(DECIDED)
         .summary("Makes this server a replica of a primary, or this replica an empty primary.")
         .arguments("args(node-id:string|no-one{no=NO one=ONE})")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
     group
         .command_with("cluster|reset", AtLeast(2), mode, reset)
         .flags(DECIDED)
         .summary("Makes a node forget its cluster.")
         .arguments("[reset-type(hard=HARD|soft=SOFT)]")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
     group
         .immediate_with("cluster|saveconfig", Exactly(2), mode, save_config)
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .summary("Has nothing to do, since each change is stored when it is decided.")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
     group
         .immediate_with("cluster|set-config-epoch", Exactly(3), mode, set_config_epoch)
         .flags(Flags::ADMIN | Flags::LOADING | Flags::STALE)
         .summary("Checks that this server is alone. The Raft group makes the epochs.")
         .arguments("config-epoch:integer")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
 }
 
 fn bump_epoch(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
@@ -134,11 +125,8 @@ fn forwarded(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
             let secrets = cx.services.settings.cluster().secret.get();
             let is_peer = secrets.0.iter().any(|it| it.as_bytes().ct_eq(cx.args.at(3)).into());
             let user = cx.services.access.users.get(cx.args.at(2));
-            log_in_as(
-                cx,
-                cx.args.at(2),
-                user.filter(|it| is_peer && it.permissions().is_enabled()),
-            )?;
+            let user = user.filter(|it| is_peer && it.permissions().is_enabled());
+            log_in_as(cx, cx.args.at(2), user)?;
         }
         _ => return Err(Refusal::SYNTAX),
     }
@@ -177,10 +165,7 @@ async fn meet(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     let invalid =
         || error(format_args!("Invalid node address specified: {}:{port}", shown(args.at(2))));
     let (host, peer_port) = address.ok_or_else(invalid)?;
-    with_agent(cx, mode, async |agent| agent.meet(&join_address(&host, peer_port.into())).await)
-        .await?;
-    cx.reply.ok();
-    Ok(())
+    act(cx, mode, async |agent| agent.meet(&join_address(&host, peer_port.into())).await).await
 }
 
 async fn replicate(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
@@ -208,9 +193,7 @@ async fn attach(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
 
 async fn detach(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     check_not_loading(cx)?;
-    with_agent(cx, mode, async |agent| Box::pin(agent.detach()).await).await?;
-    cx.reply.ok();
-    Ok(())
+    act(cx, mode, async |agent| Box::pin(agent.detach()).await).await
 }
 
 /// A replica cannot become a primary in the middle of a full sync.
@@ -236,9 +219,7 @@ async fn failover(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
             "This server has no copy of its shard. CLUSTER FAILOVER TAKEOVER drops the shard's keys",
         ));
     }
-    with_agent(cx, mode, async |agent| agent.ask_to_succeed(is_forced).await).await?;
-    cx.reply.ok();
-    Ok(())
+    act(cx, mode, async |agent| agent.ask_to_succeed(is_forced).await).await
 }
 
 async fn forget(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
@@ -247,9 +228,7 @@ async fn forget(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     if view.map.named(name).is_some_and(|server| server.node == view.node) {
         return Err(error("I tried hard but I can't forget myself..."));
     }
-    with_agent(cx, mode, async |agent| agent.forget(&shown(name)).await).await?;
-    cx.reply.ok();
-    Ok(())
+    act(cx, mode, async |agent| agent.forget(&shown(name)).await).await
 }
 
 async fn recover(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
@@ -322,11 +301,8 @@ pub(crate) async fn follow_source(
     let source = source.map(|it| Source { host: it.host, port: it.port.into() });
     match &source {
         Some(Source { host, port }) => {
-            let is_member = view
-                .map
-                .servers
-                .values()
-                .any(|it| it.profile().host == *host && it.profile().port == *port);
+            let mut profiles = view.map.servers.values().map(|it| it.profile());
+            let is_member = profiles.any(|it| it.host == *host && it.port == *port);
             if is_member
                 || shard.slot_bounds.is_empty()
                 || shard.source.is_none() && has_own_keys(cx, mode, &view).await?

@@ -18,7 +18,7 @@ use ferrokit_slots::wire::{Move, Plan, Shard, Slots};
 use ferrokit_slots::{MapError, Slot, SlotSet, View, slot_of};
 use futures_util::future::join_all;
 
-use super::{DECIDED, Mode, decide, error, named, view, with_agent};
+use super::{DECIDED, Mode, act, decide, error, named, view, with_agent};
 use crate::state::slot_keys::{Key, Listing, has_keys, has_own_keys};
 
 /// SETSLOT gives a move up that has begun so many times.
@@ -43,8 +43,7 @@ fn declare_keys(group: &mut Group<'_>, mode: &Mode) {
         .flags(Flags::STALE)
         .summary("Counts the keys that this server has in a slot.")
         .arguments("slot:integer")
-        .complexity(SWEEP)
-        .since("3.0.0");
+        .complexity(SWEEP);
     group
         .scoped(Scope::Tenant)
         .command_with("cluster|getkeysinslot", Exactly(4), mode, get_keys)
@@ -52,16 +51,14 @@ fn declare_keys(group: &mut Group<'_>, mode: &Mode) {
         .tips(&["nondeterministic_output"])
         .summary("Lists keys that this server has in a slot.")
         .arguments("slot:integer count:integer")
-        .complexity(SWEEP)
-        .since("3.0.0");
+        .complexity(SWEEP);
     group
         .scoped(Scope::Tenant)
         .immediate_with("cluster|keyslot", Exactly(3), mode, key_slot)
         .flags(Flags::LOADING | Flags::STALE)
         .summary("Computes the hash slot a key belongs to.")
         .arguments("key:string")
-        .complexity("O(N) where N is the number of bytes in the key")
-        .since("3.0.0");
+        .complexity("O(N) where N is the number of bytes in the key");
 }
 
 fn declare_owners(group: &mut Group<'_>, mode: &Mode) {
@@ -72,8 +69,7 @@ fn declare_owners(group: &mut Group<'_>, mode: &Mode) {
         .flags(DECIDED)
         .summary("Gives this primary slots that have no owner.")
         .arguments("slot:integer...")
-        .complexity(FOR_EACH_SLOT)
-        .since("3.0.0");
+        .complexity(FOR_EACH_SLOT);
     group
         .command_with("cluster|addslotsrange", AtLeast(4), mode, async |cx, mode| {
             add(cx, mode, &all_ranges(cx, mode)?).await
@@ -90,8 +86,7 @@ fn declare_owners(group: &mut Group<'_>, mode: &Mode) {
         .flags(DECIDED)
         .summary("Takes slots from their owners, in the whole cluster. The keys stay.")
         .arguments("slot:integer...")
-        .complexity(FOR_EACH_SLOT)
-        .since("3.0.0");
+        .complexity(FOR_EACH_SLOT);
     group
         .command_with("cluster|delslotsrange", AtLeast(4), mode, async |cx, mode| {
             delete(cx, mode, &all_ranges(cx, mode)?).await
@@ -112,8 +107,7 @@ fn declare_owners(group: &mut Group<'_>, mode: &Mode) {
         .command_with("cluster|flushslots", Exactly(2), mode, flush)
         .flags(DECIDED)
         .summary("Takes all slots from this primary, which must have no keys.")
-        .complexity("O(1)")
-        .since("3.0.0");
+        .complexity("O(1)");
 }
 
 fn declare_moves(group: &mut Group<'_>, mode: &Mode) {
@@ -163,8 +157,7 @@ fn declare_moves(group: &mut Group<'_>, mode: &Mode) {
             "slot:integer subcommand(importing:string=IMPORTING\"node-id\"|\
              migrating:string=MIGRATING\"node-id\"|node:string=NODE\"node-id\"|stable=STABLE)",
         )
-        .complexity("O(N) where N is the size of the keys in the slot")
-        .since("3.0.0");
+        .complexity("O(N) where N is the size of the keys in the slot");
 }
 
 fn insert_once(slots: &mut SlotSet, slot: Slot) -> Outcome {
@@ -328,22 +321,18 @@ async fn delete(cx: &mut Context<'_>, mode: &Mode, slots: &SlotSet) -> Outcome {
         return Err(error(format_args!("Slot {slot} is already unassigned")));
     }
     let order = Order::DeleteSlots(Slots { slot_bounds: slots.bounds() });
-    with_agent(cx, mode, async |agent| {
+    act(cx, mode, async |agent| {
         agent.order(order).await?;
         // So that an ADDSLOTS after the answer finds the slots free.
         agent.await_view(LAG_TIME, |view| view.map.releases.is_empty()).await;
         Ok(())
     })
-    .await?;
-    cx.reply.ok();
-    Ok(())
+    .await
 }
 
 async fn purge(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     let slots = all_ranges(cx, mode)?;
-    with_agent(cx, mode, async |agent| Box::pin(agent.discard(&slots)).await).await?;
-    cx.reply.ok();
-    Ok(())
+    act(cx, mode, async |agent| Box::pin(agent.discard(&slots)).await).await
 }
 
 async fn flush(cx: &mut Context<'_>, mode: &Mode) -> Outcome {

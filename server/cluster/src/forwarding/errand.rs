@@ -61,11 +61,6 @@ impl Part {
         Self { target, requests: Requests::default(), scripts: Vec::new(), places: Vec::new() }
     }
 
-    /// The same requests for another target.
-    pub(super) fn sent_to(&self, target: Target) -> Self {
-        Self { requests: self.requests.clone(), ..Self::new(target) }
-    }
-
     pub fn with<'w>(self, words: impl IntoIterator<Item = &'w [u8]>) -> Self {
         Self { requests: self.requests.with(words), ..self }
     }

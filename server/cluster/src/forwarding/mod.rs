@@ -260,9 +260,8 @@ impl Forwarder {
         let Some(server) = view.map.servers.get(&node).filter(|it| !it.is_failed) else {
             return Ok(Err(DOWN));
         };
-        Ok(Peer::open(origin.settings, server.profile(), login)
-            .await?
-            .map(|link| _ = self.links.insert(node, link)))
+        let opened = Peer::open(origin.settings, server.profile(), login).await?;
+        Ok(opened.map(|link| _ = self.links.insert(node, link)))
     }
 
     /// `None` if the link breaks. A part without a reply has not run, and should be sent again.

@@ -11,7 +11,7 @@ use ferrokit_server_core::commands::seams::DOWN;
 use ferrokit_slots::{SlotSet, View};
 use tokio::time::{Instant, sleep};
 
-use super::errand::{Errand, Merge, Target, take_header, take_string};
+use super::errand::{Errand, Merge, Part, Target, take_header, take_string};
 use super::{Failure, Forwarder, Origin, RETRY_PAUSE};
 use crate::parameters::ClusterSettings;
 use crate::state::refusals::TRY_AGAIN;
@@ -41,19 +41,19 @@ impl Forwarder {
         let mut answers: BTreeMap<u64, Answer> = BTreeMap::new();
         loop {
             let view = origin.gate.view();
-            let owners = view
-                .map
-                .shards
-                .values()
-                .filter(|shard| !shard.slots().is_empty() || errand.reaches_empty_shards);
+            let all = view.map.shards.values();
+            let owners =
+                all.filter(|shard| !shard.slots().is_empty() || errand.reaches_empty_shards);
             let assigned = owners.clone().map(|shard| shard.slots().len()).sum();
             if !view.is_covered && origin.settings.cluster().require_full_coverage.get() {
                 return Err(DOWN.into());
             }
             let shards: Vec<u64> =
                 owners.map(|shard| shard.id).filter(|id| !answers.contains_key(id)).collect();
-            let parts = shards.iter().map(|id| errand.parts[0].sent_to(Target::Shard(*id)));
-            let round = Errand::new(parts.collect(), Merge::Any, errand.writes);
+            let requests = &errand.parts[0].requests;
+            let part =
+                |id: &u64| Part { requests: requests.clone(), ..Part::new(Target::Shard(*id)) };
+            let round = Errand::new(shards.iter().map(part).collect(), Merge::Any, errand.writes);
             let replies = self.collect(origin, &round).await?.unwrap_or_default();
             for (shard, reply) in shards.into_iter().zip(replies) {
                 answers.insert(shard, parse(&reply)?);

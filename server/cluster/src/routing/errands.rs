@@ -1,6 +1,6 @@
 //! `cluster-forwarding`: makes an [`Errand`] of a request that would be redirected.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ferrokit_module::{Flags, Gather, KeyPlace, Outcome, Reach};
 use ferrokit_protocol::Command;
@@ -12,7 +12,7 @@ use ferrokit_server_core::commands::entry::{CommandEntry, ScriptSource, Treatmen
 use ferrokit_server_core::commands::seams::{self, CROSS_SLOT, Carrier, SessionRouter};
 use ferrokit_server_core::commands::services::Services;
 use ferrokit_server_core::commands::session::Session;
-use ferrokit_slots::{Slot, slot_of};
+use ferrokit_slots::{NodeId, Slot, slot_of};
 
 use super::decisions::Demand;
 use super::session::Routing;
@@ -85,9 +85,7 @@ pub(super) fn forward_wait(routing: &mut Routing, cx: &mut Context<'_>) -> Resul
         return Ok(true);
     }
     servers.extend(routing.pass.as_ref().filter(|_| routing.has_unawaited()).map(|pass| pass.node));
-    let parts =
-        servers.into_iter().map(|node| Part::new(Target::Server(node)).with(cx.args.from(0)));
-    send(routing, cx, Errand { may_block: true, ..Errand::new(parts.collect(), merge, false) });
+    send_wait(routing, cx, servers, merge);
     Ok(true)
 }
 
@@ -106,11 +104,13 @@ pub(super) fn forward_region_wait(
     }
     let leads_slots = routing.cluster.gate.view().leads_slots();
     servers.extend(routing.pass.as_ref().filter(|_| leads_slots).map(|pass| pass.node));
-    let parts =
-        servers.into_iter().map(|node| Part::new(Target::Server(node)).with(cx.args.from(0)));
-    let errand = Errand::new(parts.collect(), Merge::RegionWait(regions), false);
-    send(routing, cx, Errand { may_block: true, ..errand });
+    send_wait(routing, cx, servers, Merge::RegionWait(regions));
     true
+}
+
+fn send_wait(routing: &mut Routing, cx: &mut Context<'_>, to: BTreeSet<NodeId>, merge: Merge) {
+    let parts = to.into_iter().map(|node| Part::new(Target::Server(node)).with(cx.args.from(0)));
+    send(routing, cx, Errand { may_block: true, ..Errand::new(parts.collect(), merge, false) });
 }
 
 /// Has the connection send the current request to every shard.
@@ -222,6 +222,7 @@ fn split(entry: &CommandEntry, args: Command<'_>) -> Option<(Vec<Part>, Merge)> 
 
 pub(super) fn reach_of(routing: &Routing, cx: &Context<'_>) -> Result<Reach, Refusal> {
     let pass = routing.pass.as_ref().filter(|_| cx.entry.flags.contains(Flags::ALL_SHARDS));
+    let reaches_empty_shards = cx.entry.treatment.contains(Treatment::ON_EMPTY_SHARDS);
     match pass {
         Some(_) if cx.session.routing.is_forwarded && !cx.origin.is_in_transaction() => {
             Ok(Reach::Part)
@@ -230,12 +231,7 @@ pub(super) fn reach_of(routing: &Routing, cx: &Context<'_>) -> Result<Reach, Ref
             true => Err(NOT_IN_TRANSACTION),
             false => Ok(Reach::Scattered),
         },
-        Some(pass)
-            if cx.entry.treatment.contains(Treatment::ON_EMPTY_SHARDS)
-                && pass.map.shards.len() > 1 =>
-        {
-            Ok(Reach::Scattered)
-        }
+        Some(pass) if reaches_empty_shards && pass.map.shards.len() > 1 => Ok(Reach::Scattered),
         Some(_) if routing.replica_scatters(cx.services, cx.session, cx.request()) => {
             Ok(Reach::Scattered)
         }

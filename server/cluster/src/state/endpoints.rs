@@ -12,8 +12,7 @@ use ferrokit_server_regions::parameters::RegionSettings;
 use ferrokit_slots::View;
 use ferrokit_slots::wire::{Profile, Server};
 
-use crate::parameters::ClusterSettings;
-use crate::parameters::EndpointType;
+use crate::parameters::{ClusterSettings, EndpointType};
 
 /// How one client reaches the servers.
 #[derive(Clone, Copy)]
@@ -82,13 +81,11 @@ impl Announcer {
             announced if announced.is_empty() => self.own_address(settings, toward).to_string(),
             announced => announced,
         };
+        let tls_port = settings.tls_port.get_unsigned();
         Profile {
             host,
             port: port(cluster.announce_port.get_unsigned(), settings.port.get_unsigned()),
-            tls_port: port(
-                cluster.announce_tls_port.get_unsigned(),
-                settings.tls_port.get_unsigned(),
-            ),
+            tls_port: port(cluster.announce_tls_port.get_unsigned(), tls_port),
             peer_port: port(cluster.announce_bus_port.get_unsigned(), self.peer_port.into()),
             hostname: cluster.announce_hostname.to_text(),
             nickname: cluster.announce_human_nodename.to_text(),

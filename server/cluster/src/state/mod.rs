@@ -42,7 +42,7 @@ pub struct Clustering {
     pub usage: SlotUsage,
     /// Held while the record of the store's slots is read and written.
     pub(crate) holdings_turn: tokio::sync::Mutex<()>,
-    agent: AgentCell,
+    pub(crate) agent: AgentCell,
 }
 
 /// Set once the engine is open. The agent's thread owns it.
@@ -65,10 +65,6 @@ impl Clustering {
     /// Takes the messages of a tenant to the other servers. `None` is the default tenant.
     pub(crate) fn broadcast_of(&self, tenant: Option<&Arc<str>>) -> Arc<dyn Relay> {
         Arc::new(TenantBroadcast { agent: Arc::clone(&self.agent), tenant: tenant.cloned() })
-    }
-
-    pub(crate) fn set_agent(&self, agent: &Arc<Agent>) {
-        self.agent.get_or_init(|| Arc::downgrade(agent));
     }
 
     pub(crate) fn agent(&self) -> Result<Arc<Agent>, Refusal> {

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::configuration::settings::Settings;
-use ferrokit_server_replication::state::role::{LinkStatus, Phase};
+use ferrokit_server_replication::state::role::Phase;
 
 use super::Clustering;
 use crate::parameters::ClusterSettings;
@@ -18,12 +19,9 @@ impl Clustering {
         is_covered && !self.gate.is_down(now)
     }
 
-    pub fn status(
-        &self,
-        settings: &Settings,
-        link: &LinkStatus,
-        now: Duration,
-    ) -> Vec<(&'static str, String)> {
+    pub fn status(&self, services: &Services) -> Vec<(&'static str, String)> {
+        let link = self.replication.role.link();
+        let now = services.monotonic();
         let view = self.gate.view();
         let map = &view.map;
         let agent = self.agent().ok();
@@ -42,16 +40,15 @@ impl Clustering {
         let is_ready = does_duty && is_whole && has_all_voters && self.gate.has_lease(now);
         let kept = agent.as_ref().map(|it| it.kept()).unwrap_or_default();
         let failing_moves = map.moves.iter().filter(|it| !it.failure.is_empty()).count();
+        let shards = || map.shards.values();
+        let dropped = agent.as_ref().map_or(0, |it| it.dropped_publications());
         let numbers = [
             ("cluster_slots_assigned", assigned as u64),
             ("cluster_slots_ok", (assigned - failed) as u64),
             ("cluster_slots_pfail", 0),
             ("cluster_slots_fail", failed as u64),
             ("cluster_known_nodes", map.servers.len() as u64),
-            (
-                "cluster_size",
-                map.shards.values().filter(|it| !it.slot_bounds.is_empty()).count() as u64,
-            ),
+            ("cluster_size", shards().filter(|it| !it.slot_bounds.is_empty()).count() as u64),
             ("cluster_current_epoch", map.epoch.max(map.last_number)),
             ("cluster_my_epoch", view.shard().map_or(0, |shard| shard.term)),
             ("cluster_failed_nodes", map.servers.values().filter(|it| it.is_failed).count() as u64),
@@ -60,26 +57,17 @@ impl Clustering {
             ("cluster_quarantined", is_quarantined.into()),
             ("cluster_protocol", map.protocol.into()),
             ("cluster_my_shard_ready", is_ready.into()),
-            (
-                "cluster_stale_primaries",
-                map.shards.values().filter(|it| it.is_primary_stale).count() as u64,
-            ),
-            (
-                "cluster_diverged_replicas",
-                map.shards.values().map(|it| it.diverged.len() as u64).sum(),
-            ),
+            ("cluster_stale_primaries", shards().filter(|it| it.is_primary_stale).count() as u64),
+            ("cluster_diverged_replicas", shards().map(|it| it.diverged.len() as u64).sum()),
             ("cluster_rebalancing", map.plan.is_some().into()),
             ("cluster_slot_moves", map.moves.len() as u64),
             ("cluster_slot_moves_failing", failing_moves as u64),
             ("cluster_slots_unconfirmed", kept.unconfirmed.len() as u64),
             ("cluster_slots_stranded", kept.stranded.len() as u64),
             ("cluster_slots_to_purge", agent.as_ref().map_or(0, |it| it.slots_to_purge() as u64)),
-            (
-                "cluster_dropped_publications",
-                agent.as_ref().map_or(0, |it| it.dropped_publications()),
-            ),
+            ("cluster_dropped_publications", dropped),
         ];
-        let state = if self.is_ok(settings, now) { "ok" } else { "fail" };
+        let state = if self.is_ok(&services.settings, now) { "ok" } else { "fail" };
         let refusal = agent.and_then(|agent| agent.refusal());
         let mut fields = vec![("cluster_state", state.to_owned())];
         fields.extend(numbers.map(|(name, number)| (name, number.to_string())));

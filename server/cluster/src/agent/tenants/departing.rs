@@ -130,10 +130,8 @@ impl DepartingTenants {
         for tenant in current.into_iter().filter(|it| !it.is_dropped()) {
             let definition = tenant.definition();
             if self.sent.get(&tenant.partition).is_none_or(|(_, sent)| *sent != definition) {
-                self.steps.push(step(
-                    &tenant,
-                    Action::Definition(definition.encode(tenant.partition).into()),
-                ));
+                let action = Action::Definition(definition.encode(tenant.partition).into());
+                self.steps.push(step(&tenant, action));
                 self.sent.insert(tenant.partition, (tenant, definition));
             }
         }
