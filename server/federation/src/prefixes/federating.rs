@@ -29,7 +29,7 @@ const WRITES: Flags = Flags::WRITE.union(Flags::MAY_REPLICATE);
 pub(super) fn try_forward(cx: &mut Context<'_>, own: &SessionRules) -> Result<bool> {
     let rules = &*own.rules;
     let Context { services, entry, args, .. } = *cx;
-    if rules.routes().is_none() {
+    if rules.routes.is_empty() {
         return Ok(false);
     }
     if entry.treatment.contains(Treatment::RUNS_QUEUE) {
@@ -53,17 +53,14 @@ pub(super) fn try_forward(cx: &mut Context<'_>, own: &SessionRules) -> Result<bo
     check_forwarding(rules, upstream, cx.session, entry, args)?;
     let part = add(services, Requests::default(), entry, args);
     let may_block = may_block(entry, args);
+    let awaited = (may_block || is_watch).then(|| keys(entry, args).map(Box::from).collect());
     let errand = Errand {
         upstream: Arc::clone(upstream),
         parts: vec![part],
         kind: if is_watch { Kind::Watch } else { Kind::Pipeline },
         writes: entry.flags.intersects(WRITES),
         may_block,
-        awaited_keys: if may_block || is_watch {
-            keys(entry, args).map(Box::from).collect()
-        } else {
-            Vec::new()
-        },
+        awaited_keys: awaited.unwrap_or_default(),
     };
     send(cx.session, own, errand);
     Ok(true)

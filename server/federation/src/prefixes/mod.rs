@@ -64,7 +64,7 @@ impl SessionRules {
 impl seams::Rules for SessionRules {
     fn renew(&self, services: &Services, session: &mut Session) -> Arc<dyn seams::Rules> {
         let rules = self.prefixes.rules(services);
-        if rules.routes() != self.rules.routes() {
+        if rules.routes != self.rules.routes {
             federating::spoil_watches(session, self);
         }
         Arc::new(Self {

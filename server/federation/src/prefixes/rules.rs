@@ -20,7 +20,7 @@ type Upstreams = BTreeMap<String, Arc<Upstream>>;
 /// The routes and policies of one tenant.
 #[derive(Default)]
 pub struct Rules {
-    routes: Routes,
+    pub(super) routes: Routes,
     /// Each includes the policies of the shorter prefixes.
     policies: PrefixMap<Policy>,
     /// What all policies together demand.
@@ -30,10 +30,6 @@ pub struct Rules {
 impl Rules {
     pub(super) fn is_empty(&self) -> bool {
         self.routes.is_empty() && self.policies.is_empty()
-    }
-
-    pub(super) fn routes(&self) -> Option<&Routes> {
-        Some(&self.routes).filter(|routes| !routes.is_empty())
     }
 
     /// `None` if this server has the key.
@@ -112,12 +108,10 @@ impl Prefixes {
 /// An upstream with the same URL keeps its links and counters.
 fn upstreams(settings: &Settings, old: &Upstreams, workers: usize) -> Result<Upstreams, String> {
     let mut upstreams = Upstreams::new();
+    let lacks_ca = settings.tls_ca_cert_file.is_empty() && settings.tls_ca_cert_dir.is_empty();
     for url in &settings.federation().upstreams.get().all {
         let name = &url.name;
-        if url.uses_tls
-            && settings.tls_ca_cert_file.is_empty()
-            && settings.tls_ca_cert_dir.is_empty()
-        {
+        if url.uses_tls && lacks_ca {
             return Err(format!(
                 "the upstream '{name}' needs a tls-ca-cert-file or a tls-ca-cert-dir"
             ));

@@ -96,7 +96,19 @@ impl Forwarder {
             upstream.health.requests.fetch_add(errand.parts.len() as u64, Ordering::Relaxed);
         }
         let mut replies = Vec::new();
-        let outcome = self.relay_into(sender, errand, progress, &mut replies).await;
+        let relaying = async {
+            let why = "it has made too many hops; the routes form a loop";
+            let hops = self.hops.next().ok_or_else(|| Fault::Refused(why.into()))?;
+            let mode = Mode { protocol: sender.protocol, database: sender.database, hops };
+            let trip = Trip { sender, upstream, errand, mode };
+            match errand.kind {
+                Kind::Watch => replies.push(trip.watch(&mut self.upstream_watch).await?),
+                Kind::Exec => replies.push(trip.exec(self.upstream_watch.take()).await?),
+                Kind::Pipeline => trip.pipeline(progress, &mut replies).await?,
+            }
+            Ok(())
+        };
+        let outcome: Result<(), Fault> = relaying.await;
         progress.answered += replies.len();
         for answer in replies {
             match REDIRECTIONS.iter().any(|start| answer.starts_with(start)) {
@@ -110,25 +122,6 @@ impl Forwarder {
         let text = fault.text(&upstream.url.name);
         (0..unanswered).for_each(|_| reply.error(&text));
         Some((text, unanswered))
-    }
-
-    async fn relay_into(
-        &mut self,
-        sender: &Sender<'_>,
-        errand: &Errand,
-        progress: &mut Progress,
-        replies: &mut Vec<Vec<u8>>,
-    ) -> Result<(), Fault> {
-        let in_loop = || Fault::Refused("it has made too many hops; the routes form a loop".into());
-        let hops = self.hops.next().ok_or_else(in_loop)?;
-        let mode = Mode { protocol: sender.protocol, database: sender.database, hops };
-        let trip = Trip { sender, upstream: &errand.upstream, errand, mode };
-        match errand.kind {
-            Kind::Watch => replies.push(trip.watch(&mut self.upstream_watch).await?),
-            Kind::Exec => replies.push(trip.exec(self.upstream_watch.take()).await?),
-            Kind::Pipeline => trip.pipeline(progress, replies).await?,
-        }
-        Ok(())
     }
 }
 
