@@ -12,7 +12,7 @@ use ferrokit_redis::streams::StreamId;
 use ferrokit_redis::{Db, KeySet, Refusal, Result};
 use ferrokit_server_core::commands::context::Context;
 
-use super::{Gather, NO_SUCH_PIPELINE, on_all_shards, owns};
+use super::{Gather, NO_SUCH_PIPELINE, on_all_shards};
 use crate::pipelines::access::PipelineAccess;
 use crate::pipelines::catalog::{self, Catalog, PIPELINES_MAX};
 use crate::pipelines::definition::Definition;
@@ -27,9 +27,7 @@ struct Known {
 }
 
 /// What a command does to one pipeline.
-#[derive(Default)]
 struct Change {
-    before: Option<Definition>,
     after: Option<Definition>,
     /// The id after which the pipeline continues, if its position changes.
     position: Option<StreamId>,
@@ -48,36 +46,27 @@ pub(super) async fn create(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> 
         if known.catalog.count() >= PIPELINES_MAX {
             return Err(mistake(format!("a server has at most {PIPELINES_MAX} pipelines")));
         }
-        Ok(Change { before: None, after: Some(definition), position: Some(start) })
+        Ok(Change { after: Some(definition), position: Some(start) })
     };
     change(cx, pipelines, Some(epoch), plan, reply_ok).await
 }
 
 pub(super) async fn alter(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Outcome {
     let plan = |cx: &Context<'_>, known: &Known| {
-        edit(cx, known, |definition| {
-            Words(&Vec::from_iter(cx.args.from(2))).alter(definition)?;
-            definition.user = cx.session.user_name().to_vec();
-            check_new(cx, pipelines, known, definition)
-        })
+        let mut definition = named(cx, known)?;
+        Words(&Vec::from_iter(cx.args.from(2))).alter(&mut definition)?;
+        definition.user = cx.session.user_name().to_vec();
+        check_new(cx, pipelines, known, &definition)?;
+        Ok(Change { after: Some(definition), position: None })
     };
     change(cx, pipelines, None, plan, reply_ok).await
 }
 
-pub(super) async fn pause(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Outcome {
-    set_paused(cx, pipelines, true).await
-}
-
-pub(super) async fn resume(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Outcome {
-    set_paused(cx, pipelines, false).await
-}
-
-async fn set_paused(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>, is_paused: bool) -> Outcome {
+/// PIPELINE.PAUSE and PIPELINE.RESUME.
+pub(super) async fn set_paused(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Outcome {
+    let is_paused = cx.entry.name == "pipeline.pause";
     let plan = |cx: &Context<'_>, known: &Known| {
-        edit(cx, known, |definition| {
-            definition.is_paused = is_paused;
-            Ok(())
-        })
+        Ok(Change { after: Some(Definition { is_paused, ..named(cx, known)? }), position: None })
     };
     change(cx, pipelines, None, plan, reply_ok).await
 }
@@ -87,11 +76,7 @@ pub(super) async fn rewind(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> 
     let [_, id] = words[..] else { return Err(Refusal::wrong_arity(cx.entry.name)) };
     let position = Some(Words(&[id]).position()?);
     let plan = |cx: &Context<'_>, known: &Known| {
-        let change = edit(cx, known, |definition| {
-            definition.epoch = epoch;
-            Ok(())
-        })?;
-        Ok(Change { position, ..change })
+        Ok(Change { after: Some(Definition { epoch, ..named(cx, known)? }), position })
     };
     change(cx, pipelines, Some(epoch), plan, reply_sum).await
 }
@@ -99,9 +84,9 @@ pub(super) async fn rewind(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> 
 /// A shard that lacks the pipeline does not refuse, so this also cleans up after a creation that has
 /// reached only some shards.
 pub(super) async fn drop(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Outcome {
-    let plan = |cx: &Context<'_>, known: &Known| match known.catalog.get(cx.args.at(1)) {
-        Some(_) => Ok(Change { after: None, ..edit(cx, known, |_| Ok(()))? }),
-        None => Ok(Change::default()),
+    let plan = |cx: &Context<'_>, known: &Known| {
+        known.catalog.get(cx.args.at(1)).map_or(Ok(()), |it| check_access(cx, it))?;
+        Ok(Change { after: None, position: None })
     };
     change(cx, pipelines, None, plan, reply_ok).await
 }
@@ -118,17 +103,11 @@ fn words_and_epoch<'c>(cx: &Context<'c>) -> Result<(Vec<&'c [u8]>, u64)> {
     Ok((words, epoch.ok_or(Refusal::SYNTAX)?))
 }
 
-/// The change of the pipeline that the first argument names.
-fn edit(
-    cx: &Context<'_>,
-    known: &Known,
-    edit: impl FnOnce(&mut Definition) -> Outcome,
-) -> Result<Change> {
-    let before = Definition::clone(known.catalog.get(cx.args.at(1)).ok_or(NO_SUCH_PIPELINE)?);
-    check_access(cx, &before)?;
-    let mut after = before.clone();
-    edit(&mut after)?;
-    Ok(Change { before: Some(before), after: Some(after), position: None })
+/// The pipeline that the first argument names, if the user may change it.
+fn named(cx: &Context<'_>, known: &Known) -> Result<Definition> {
+    let definition = known.catalog.get(cx.args.at(1)).ok_or(NO_SUCH_PIPELINE)?;
+    check_access(cx, definition)?;
+    Ok(Definition::clone(definition))
 }
 
 fn check_access(cx: &Context<'_>, definition: &Definition) -> Outcome {
@@ -170,7 +149,7 @@ async fn change(
         let catalog = pipelines.catalog(&mut cx.db.within(&mut scope)).await?;
         let known = Known { catalog, feeds: cx.services.store().feeds().await? };
         let change = plan(cx, &known)?;
-        let Some(steps) = Steps::of(cx, &known.feeds, &change) else { return Ok(Vec::new()) };
+        let Some(steps) = Steps::of(cx, &known, &change) else { return Ok(Vec::new()) };
         let mut inside = cx.db.within(&mut scope);
         let lag = steps.take(&mut inside.at(steps.definition.database)).await?;
         cx.db.commit(scope).await?;
@@ -192,15 +171,17 @@ struct Steps<'c> {
 }
 
 impl<'c> Steps<'c> {
-    fn of(cx: &Context<'_>, feeds: &[Feed], change: &'c Change) -> Option<Self> {
-        let definition = change.after.as_ref().or(change.before.as_ref())?;
-        let mut sources = sources::keys(feeds, definition);
-        sources.retain(|key| owns(cx, key));
-        let target_keys = |of: &'c Option<Definition>| {
-            of.iter().flat_map(Definition::targets).map(|target| target.key.as_slice())
-        };
-        let is_former = |key: &&[u8]| !target_keys(&change.after).any(|kept| kept == *key);
-        let former = target_keys(&change.before).filter(is_former).filter(|key| owns(cx, key));
+    fn of(cx: &Context<'_>, known: &'c Known, change: &'c Change) -> Option<Self> {
+        let before = known.catalog.get(cx.args.at(1)).map(Arc::as_ref);
+        let definition = change.after.as_ref().or(before)?;
+        let mut sources = sources::keys(&known.feeds, definition);
+        sources.retain(|key| cx.session.routing.owns(key));
+        let kept = || change.after.iter().flat_map(Definition::targets);
+        let former = before
+            .into_iter()
+            .flat_map(Definition::targets)
+            .map(|it| it.key.as_slice())
+            .filter(|key| !kept().any(|it| it.key == *key) && cx.session.routing.owns(key));
         Some(Self { change, definition, sources, former_targets: former.collect() })
     }
 
@@ -214,10 +195,8 @@ impl<'c> Steps<'c> {
                 backlogs.push(db.stream_backlog_after(key, position).await?);
             }
         }
-        if self.change.after.is_some() {
-            catalog::save(db, self.definition).await?;
-        } else {
-            catalog::remove(db, self.definition).await?;
+        catalog::set(db, group, self.change.after.as_ref()).await?;
+        if self.change.after.is_none() {
             for key in &self.sources {
                 if sources::has_group(db, key, group).await? {
                     db.stream_remove_group(key, group).await?;

@@ -13,7 +13,6 @@ use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys};
 use ferrokit_redis::Refusal;
 use ferrokit_server_core::commands::all_shards::{Gather, on_all_shards};
-use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::declaring::Commands;
 
 use crate::pipelines::Pipelines;
@@ -58,13 +57,13 @@ pub(crate) fn declare(commands: &mut Commands, pipelines: &Arc<Pipelines>) {
         ))
         .complexity("O(N) for N bytes of all definitions");
     group
-        .command_with("pipeline.pause", Exactly(2), pipelines, manage::pause)
+        .command_with("pipeline.pause", Exactly(2), pipelines, manage::set_paused)
         .flags(common | Flags::WRITE)
         .summary("Stops the deliveries of a pipeline, which keeps its position.")
         .arguments("name:string")
         .complexity("O(N) for N bytes of all definitions");
     group
-        .command_with("pipeline.resume", Exactly(2), pipelines, manage::resume)
+        .command_with("pipeline.resume", Exactly(2), pipelines, manage::set_paused)
         .flags(common | Flags::WRITE)
         .summary("Lets a paused pipeline continue.")
         .arguments("name:string")
@@ -104,9 +103,4 @@ pub(crate) fn declare(commands: &mut Commands, pipelines: &Arc<Pipelines>) {
              entry{id:string count:integer data{field:string value:string}...}...",
         )
         .complexity("O(N) for N entries");
-}
-
-/// Whether a key belongs to this server's shard.
-fn owns(cx: &Context<'_>, key: &[u8]) -> bool {
-    cx.session.routing.owns(key)
 }

@@ -10,7 +10,7 @@ use ferrokit_redis::streams::BatchLimits;
 use ferrokit_redis::{RefusalKind, Result};
 use ferrokit_server_core::commands::context::{Context, Replying};
 
-use super::{NO_SUCH_PIPELINE, on_all_shards, owns};
+use super::{NO_SUCH_PIPELINE, on_all_shards};
 use crate::cdc::reports::{decode_all, encode_names, write_names};
 use crate::pipelines::access::PipelineAccess;
 use crate::pipelines::definition::{Definition, Property, number_in};
@@ -54,7 +54,7 @@ async fn report(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Result<Vec<
     let mut lag = 0;
     let mut is_held = false;
     for key in sources::keys(&services.store().feeds().await?, definition) {
-        if !owns(cx, &key) {
+        if !cx.session.routing.owns(&key) {
             continue;
         }
         is_held |= !services.takes_write_of(Some(&key));

@@ -78,11 +78,10 @@ impl Assignment {
     pub(super) fn report(&self, error: Option<&str>) {
         let pipeline = &self.definition.name;
         let earlier = self.status.set_error(&self.source, error.map(str::to_owned));
+        let policies = &self.services.settings.federation().key_policies;
         match error {
             _ if earlier.as_deref() == error => {}
-            Some(_)
-                if self.services.settings.federation().key_policies.get().redacts_pipelines() =>
-            {
+            Some(_) if policies.get().redacts_pipelines() => {
                 tracing::warn!(pipeline, "a pipeline is stalled; PIPELINE.INFO tells why");
             }
             Some(error) => tracing::warn!(pipeline, error, "a pipeline is stalled"),

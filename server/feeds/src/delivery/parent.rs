@@ -26,13 +26,9 @@ pub(super) fn position_in(mut reply: &[u8], group: &[u8]) -> Option<StreamId> {
     for _ in 0..take_header(reply)? {
         let mut is_wanted = false;
         for _ in 0..take_header(reply)? / 2 {
-            // A number or a null is one line.
             let name = take_string(reply)?;
-            let value = if reply.starts_with(b":") {
-                take_header(reply).and(None)
-            } else {
-                take_string(reply)
-            };
+            // A number or a null is passed over.
+            let value = take_string(reply);
             match name {
                 b"name" => is_wanted = value == Some(group),
                 b"last-delivered-id" if is_wanted => return StreamId::parse(value?, 0),

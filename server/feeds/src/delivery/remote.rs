@@ -46,7 +46,7 @@ impl<'r> Remote<'r> {
             words.extend(entry.fields.iter().flat_map(|(name, value)| [&**name, &**value]));
         }
         let part = Part::new(Target::Slot(slot_of(key))).with(words);
-        self.ask(Errand::new(vec![part], Merge::Any, true)).await?;
+        line_of(&self.run(Errand::new(vec![part], Merge::Any, true)).await?)?;
         self.await_replicas().await
     }
 
@@ -60,8 +60,8 @@ impl<'r> Remote<'r> {
         let part = |node| Part::new(Target::Server(node)).with(words.iter().map(String::as_bytes));
         let parts = self.forwarder.written().iter().copied().map(part).collect();
         if self.forwarder.begin_wait() == Some(true) {
-            let count = self.ask(Errand::new(parts, Merge::Wait(wanted), false)).await?;
-            if parse_integer(&count) >= Some(wanted) {
+            let reply = self.run(Errand::new(parts, Merge::Wait(wanted), false)).await?;
+            if parse_integer(line_of(&reply)?) >= Some(wanted) {
                 return Ok(());
             }
         }
@@ -80,11 +80,6 @@ impl<'r> Remote<'r> {
         Ok(position_in(&reply, &self.assignment.definition.group()) >= Some(parent.id))
     }
 
-    /// Returns a reply of one line, without its type.
-    async fn ask(&mut self, errand: Errand) -> Result<Vec<u8>, Failure> {
-        line_of(&self.run(errand).await?)
-    }
-
     async fn run(&mut self, mut errand: Errand) -> Result<Vec<u8>, Failure> {
         let Assignment { services, definition, .. } = self.assignment;
         let origin = Origin {
@@ -98,19 +93,19 @@ impl<'r> Remote<'r> {
         };
         let mut reply = Reply::new(origin.protocol, usize::MAX);
         match self.forwarder.run(&origin, &mut errand, &mut reply).await {
-            Ok(()) => {}
-            Err(forwarding::Failure::Refused(refusal)) => return Err(refusal.into()),
+            Ok(()) => Ok(reply.unsent().to_vec()),
+            Err(forwarding::Failure::Refused(refusal)) => Err(refusal.into()),
             Err(forwarding::Failure::Lost) => {
-                return Err(Failure::other("the link to the destination's shard has broken"));
+                Err(Failure::other("the link to the destination's shard has broken"))
             }
         }
-        Ok(reply.unsent().to_vec())
     }
 }
 
-fn line_of(reply: &[u8]) -> Result<Vec<u8>, Failure> {
+/// A reply of one line, without its type.
+fn line_of(reply: &[u8]) -> Result<&[u8], Failure> {
     match reply.trim_ascii_end() {
         [b'-', error @ ..] => Err(Failure::other(&String::from_utf8_lossy(error))),
-        line => Ok(line.get(1..).unwrap_or_default().to_vec()),
+        line => Ok(line.get(1..).unwrap_or_default()),
     }
 }

@@ -70,16 +70,13 @@ impl Catalog {
     }
 }
 
-/// Adds or replaces a definition. The view must be within a transaction over all keys.
-pub(crate) async fn save(db: &mut Db<'_>, definition: &Definition) -> Result<()> {
+/// Stores a definition under this name, or removes it. The view must be within a transaction over
+/// all keys.
+pub(crate) async fn set(db: &mut Db<'_>, name: &[u8], to: Option<&Definition>) -> Result<()> {
     let mut records = db.records().await?;
-    records.insert(definition.group(), definition.encode());
-    db.set_records(&records).await
-}
-
-/// The view must be within a transaction over all keys.
-pub(crate) async fn remove(db: &mut Db<'_>, definition: &Definition) -> Result<()> {
-    let mut records = db.records().await?;
-    records.remove(&definition.group());
+    match to {
+        Some(definition) => records.insert(name.to_vec(), definition.encode()),
+        None => records.remove(name),
+    };
     db.set_records(&records).await
 }

@@ -1,7 +1,5 @@
 //! [`Definition`]: one pipeline, and its stored form.
 
-use std::borrow::Cow;
-
 use ferrokit_engine::KeyspaceId;
 use ferrokit_redis::records::{self, PIPELINE_PREFIX, Records};
 
@@ -133,12 +131,9 @@ impl Definition {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let stored = self.properties().into_iter().map(|(name, value)| {
-            let value: Cow<'_, [u8]> = match value {
-                Property::Text(text) => text.into(),
-                Property::Number(number) => number.to_string().into_bytes().into(),
-            };
-            (name.into(), value.into_owned())
+        let stored = self.properties().into_iter().map(|(name, value)| match value {
+            Property::Text(text) => (name.into(), text.to_vec()),
+            Property::Number(number) => (name.into(), number.to_string().into()),
         });
         records::encode(&stored.collect())
     }

@@ -33,8 +33,7 @@ use ferrokit_sinks::Declaration;
 
 use self::catalog::Catalog;
 use self::status::Status;
-use crate::parameters::PipelineSettings;
-use crate::parameters::parse_sinks;
+use crate::parameters::{PipelineSettings, parse_sinks};
 
 /// What the commands and the tasks of pipelines share. No lock is held with another.
 #[derive(Default)]
