@@ -126,11 +126,8 @@ fn check_created(answers: &[Vec<u8>]) -> Outcome {
     if !answers.iter().any(|answer| answer == RECREATED) {
         return check_any_done(answers);
     }
-    if answers.iter().any(|answer| answer.ends_with(WITH_DATA.as_bytes())) {
-        Err(REVIVED)
-    } else {
-        Ok(())
-    }
+    let has_data = answers.iter().any(|answer| answer.ends_with(WITH_DATA.as_bytes()));
+    if has_data { Err(REVIVED) } else { Ok(()) }
 }
 
 fn warn_of_open_access(services: &Services) {

@@ -83,12 +83,10 @@ impl Keeper<'_> {
             saving::save(self.hosting, &self.tenancy.tenant).await;
             let _transition = self.hosting.server.awake_tenants.transition.lock().await;
             if self.hosting.server.awake_tenants.remove_unless_held(tenant) {
-                tenant
-                    .past_flushes
-                    .fetch_add(self.services.store().flush_count(), Ordering::SeqCst);
-                self.hosting
-                    .has_unsaved_sleepers
-                    .update(|has| has || tenant.is_unsaved() && !tenant.is_dropped());
+                let flushes = self.services.store().flush_count();
+                tenant.past_flushes.fetch_add(flushes, Ordering::SeqCst);
+                let is_unsaved = tenant.is_unsaved() && !tenant.is_dropped();
+                self.hosting.has_unsaved_sleepers.update(|has| has || is_unsaved);
                 relay.finish().await;
                 drop(jobs);
                 // It only closes the view, so that nothing can write beside the tenant's next store.
