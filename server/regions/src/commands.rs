@@ -22,7 +22,7 @@ use ferrokit_server_core::commands::seams::Acknowledgers;
 use ferrokit_server_core::configuration::settings::primary::Primary;
 
 use crate::links::{self, RegionServices};
-use crate::state::{NO_PRIMARY, OpenRegion, RegionQuorum, Regions, addresses, options};
+use crate::state::{NO_PRIMARY, OpenRegion, Regions, addresses, options};
 
 /// REPLICAOF NO ONE answers before the region is open. The next command waits so long for that.
 const OPENING_TIME: Duration = Duration::from_secs(2);
@@ -60,68 +60,50 @@ fn declare_changes(group: &mut Group<'_>, regions: &Arc<Regions>) {
     let flags = Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_MULTI | Flags::WRITE | Flags::ALL_SHARDS;
     group
         .treated(Treatment::CONNECTS)
-        .command_with("region|add", Exactly(4), regions, add)
+        .command_with("region|add", Exactly(4), regions, change)
         .flags(flags)
         .summary("Links this region with the one at an address, or gives that a new address.")
         .arguments("host:string port:integer")
         .complexity("O(1). In the background, O(N) for N shared keys.");
     group
-        .command_with("region|pause", Exactly(3), regions, pause)
+        .command_with("region|pause", Exactly(3), regions, change)
         .flags(flags)
         .summary("Stops the exchange of writes with a region.")
         .arguments("name:string")
         .complexity("O(1)");
     group
-        .command_with("region|remove", Exactly(3), regions, remove)
+        .command_with("region|remove", Exactly(3), regions, change)
         .flags(flags)
         .summary("Unlinks a region from all others. It keeps its keys.")
         .arguments("name:string")
         .complexity("O(1)");
     group
-        .command_with("region|resume", Exactly(3), regions, resume)
+        .command_with("region|resume", Exactly(3), regions, change)
         .flags(flags)
         .summary("Continues the exchange of writes with a paused region.")
         .arguments("name:string")
         .complexity("O(1)");
 }
 
-enum Change {
-    Add(String),
-    Remove,
-    Pause,
-    Resume,
-}
-
-async fn add(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
+fn parse_address(cx: &Context<'_>) -> Result<String> {
     let address = Primary::parse(cx.args.at(2), cx.args.at(3)).ok().filter(|it| it.port != 0);
-    let address = address.ok_or(Refusal::text("ERR invalid host or port"))?;
-    change(cx, regions, Change::Add(addresses::text_of(&address))).await
+    address.as_ref().map(addresses::text_of).ok_or(Refusal::text("ERR invalid host or port"))
 }
 
-async fn remove(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
-    change(cx, regions, Change::Remove).await
-}
-
-async fn pause(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
-    change(cx, regions, Change::Pause).await
-}
-
-async fn resume(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
-    change(cx, regions, Change::Resume).await
-}
-
-async fn change(cx: &mut Context<'_>, regions: &Arc<Regions>, change: Change) -> Outcome {
+/// REGION ADD, REMOVE, PAUSE and RESUME.
+async fn change(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
+    let command = cx.entry.name;
+    let added = if command == "region|add" { Some(parse_address(cx)?) } else { None };
     let answer = async |cx: &mut Context<'_>| {
-        let open = open_region(cx.services, regions, waiting::may_wait(cx)).await?;
+        let open = open_region(cx, regions).await?;
         let name = String::from_utf8_lossy(cx.args.at(2));
         // The other region may be slow to answer, and a succession would wait for the pass.
         cx.session.routing.end();
         let work = async {
-            match &change {
-                Change::Add(address) => open.region.add(address).await,
-                Change::Remove => open.region.remove(&name).await,
-                Change::Pause => open.region.pause(&name, true),
-                Change::Resume => open.region.pause(&name, false),
+            match &added {
+                Some(address) => open.region.add(address).await,
+                None if command == "region|remove" => open.region.remove(&name).await,
+                None => open.region.pause(&name, command == "region|pause"),
             }
         };
         let outcome = tokio::select! {
@@ -149,8 +131,7 @@ async fn link(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
 }
 
 async fn list(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
-    let peers =
-        open_region(cx.services, regions, waiting::may_wait(cx)).await?.region.status().peers;
+    let peers = open_region(cx, regions).await?.region.status().peers;
     cx.reply.array(peers.len());
     peers.iter().for_each(|peer| describe(peer, cx.reply));
     Ok(())
@@ -175,7 +156,7 @@ async fn wait(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
     if cx.with_router(|router, cx| router.forward_wait(cx, Acknowledgers::Peers))? {
         return Ok(());
     }
-    let open = open_region(cx.services, regions, waiting::may_wait(cx)).await?;
+    let open = open_region(cx, regions).await?;
     if regions.gate.as_ref().is_some_and(|gate| !gate.view().leads_slots()) {
         return Err(Refusal::text("ERR this shard has no slots, and so no links to other regions"));
     }
@@ -183,24 +164,19 @@ async fn wait(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
         cx.reply.integer(0);
         return Ok(());
     }
-    let quorum =
-        RegionQuorum { regions: wanted, position: open.region.position(), run: Some(open.run) };
-    let count = open.region.confirmed(quorum.position);
+    let position = open.region.position();
+    let count = open.region.confirmed(position);
     if count >= wanted || !waiting::may_wait(cx) {
         cx.reply.count(count);
         return Ok(());
     }
-    let wait = Wait { regions: Arc::clone(regions), quorum };
+    let wait = Wait { regions: Arc::clone(regions), wanted, position, run: Some(open.run) };
     cx.session.blocked = Some(Box::new(Blocked::until(wait, timeout)));
     Ok(())
 }
 
-async fn open_region(
-    services: &Services,
-    regions: &Regions,
-    may_wait: bool,
-) -> Result<Arc<OpenRegion>> {
-    find_region(services, regions, may_wait).await?.ok_or(NO_PRIMARY)
+async fn open_region(cx: &Context<'_>, regions: &Regions) -> Result<Arc<OpenRegion>> {
+    find_region(cx.services, regions, waiting::may_wait(cx)).await?.ok_or(NO_PRIMARY)
 }
 
 /// `None` on a replica. It refuses a server of no region, and one that cannot open its region.
@@ -223,23 +199,35 @@ async fn find_region(
     }
 }
 
+/// What REGION WAIT waits for.
 struct Wait {
     regions: Arc<Regions>,
-    quorum: RegionQuorum,
+    wanted: usize,
+    position: u64,
+    /// `None` if the writes may be lost.
+    run: Option<u64>,
+}
+
+impl Wait {
+    fn region(&self) -> Option<Arc<OpenRegion>> {
+        self.regions.open.load_full().filter(|open| Some(open.run) == self.run)
+    }
 }
 
 #[async_trait(?Send)]
 impl DeferredReply for Wait {
+    /// Also completes when this server is no primary any more.
     async fn acknowledged(&self) {
-        self.regions.reached(self.quorum).await;
+        if let Some(open) = self.region() {
+            open.region.wait(self.position, self.wanted).await;
+        }
     }
 
     fn unreachable(&self) -> Arc<dyn DeferredReply> {
-        let quorum = RegionQuorum { run: None, ..self.quorum };
-        Arc::new(Self { regions: Arc::clone(&self.regions), quorum })
+        Arc::new(Self { regions: Arc::clone(&self.regions), run: None, ..*self })
     }
 
     fn write(&self, reply: &mut Reply) {
-        reply.count(self.regions.count_having(self.quorum));
+        reply.count(self.region().map_or(0, |open| open.region.confirmed(self.position)));
     }
 }

@@ -16,8 +16,7 @@ pub(crate) use accepting::accept;
 
 use std::sync::Arc;
 
-use ferrokit_engine::block_on;
-use ferrokit_engine::{Error, ErrorKind, KeyspaceId, Result};
+use ferrokit_engine::{Error, ErrorKind, KeyspaceId, Result, block_on};
 use ferrokit_redis::{ClientId, Refusal, Store, Tally};
 use ferrokit_regions::{Options, Region, check_shareable};
 use ferrokit_server_core::commands::ServicesWith;
@@ -47,12 +46,8 @@ pub(crate) fn prepare(services: &RegionServices, store: &Store) -> Result<()> {
     let settings = &services.settings;
     if ferrokit_engines::is_read_only(&**store.own_engine()) {
         let why = "an engine that is opened read-only cannot be a region";
-        return settings
-            .region()
-            .name
-            .is_empty()
-            .then_some(())
-            .ok_or(Error::invalid(OPERATION, why));
+        let is_plain = settings.region().name.is_empty();
+        return if is_plain { Ok(()) } else { Err(Error::invalid(OPERATION, why)) };
     }
     let options = host.wait(options::resolve(settings, store))?;
     // A member of a cluster opens its region too late to refuse the start.

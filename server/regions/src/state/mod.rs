@@ -58,15 +58,6 @@ pub struct OpenRegion {
     pub(crate) arrivals: mpsc::Sender<Arrival>,
 }
 
-/// What REGION WAIT waits for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct RegionQuorum {
-    pub regions: usize,
-    pub position: u64,
-    /// `None` if the writes may be lost.
-    pub(crate) run: Option<u64>,
-}
-
 impl Regions {
     pub fn new(replication: Arc<Replication>, gate: Option<Arc<Gate>>) -> Self {
         Self {
@@ -117,21 +108,5 @@ impl Regions {
         if let Some(open) = self.open.load_full() {
             open.region.tune(options::tuning(settings));
         }
-    }
-
-    /// The other regions that have what a quorum asks for.
-    pub(crate) fn count_having(&self, quorum: RegionQuorum) -> usize {
-        self.run_of(quorum).map_or(0, |open| open.region.confirmed(quorum.position))
-    }
-
-    /// Completes when enough regions have it, or when this server is no primary any more.
-    pub(crate) async fn reached(&self, quorum: RegionQuorum) {
-        if let Some(open) = self.run_of(quorum) {
-            open.region.wait(quorum.position, quorum.regions).await;
-        }
-    }
-
-    fn run_of(&self, quorum: RegionQuorum) -> Option<Arc<OpenRegion>> {
-        self.open.load_full().filter(|open| Some(open.run) == quorum.run)
     }
 }
