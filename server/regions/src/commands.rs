@@ -60,25 +60,33 @@ fn declare_changes(group: &mut Group<'_>, regions: &Arc<Regions>) {
     let flags = Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_MULTI | Flags::WRITE | Flags::ALL_SHARDS;
     group
         .treated(Treatment::CONNECTS)
-        .command_with("region|add", Exactly(4), regions, change)
+        .command_with("region|add", Exactly(4), regions, async |cx, regions| {
+            change(cx, regions, Change::Add(parse_address(cx)?)).await
+        })
         .flags(flags)
         .summary("Links this region with the one at an address, or gives that a new address.")
         .arguments("host:string port:integer")
         .complexity("O(1). In the background, O(N) for N shared keys.");
     group
-        .command_with("region|pause", Exactly(3), regions, change)
+        .command_with("region|pause", Exactly(3), regions, async |cx, regions| {
+            change(cx, regions, Change::Pause).await
+        })
         .flags(flags)
         .summary("Stops the exchange of writes with a region.")
         .arguments("name:string")
         .complexity("O(1)");
     group
-        .command_with("region|remove", Exactly(3), regions, change)
+        .command_with("region|remove", Exactly(3), regions, async |cx, regions| {
+            change(cx, regions, Change::Remove).await
+        })
         .flags(flags)
         .summary("Unlinks a region from all others. It keeps its keys.")
         .arguments("name:string")
         .complexity("O(1)");
     group
-        .command_with("region|resume", Exactly(3), regions, change)
+        .command_with("region|resume", Exactly(3), regions, async |cx, regions| {
+            change(cx, regions, Change::Resume).await
+        })
         .flags(flags)
         .summary("Continues the exchange of writes with a paused region.")
         .arguments("name:string")
@@ -90,20 +98,25 @@ fn parse_address(cx: &Context<'_>) -> Result<String> {
     address.as_ref().map(addresses::text_of).ok_or(Refusal::text("ERR invalid host or port"))
 }
 
-/// REGION ADD, REMOVE, PAUSE and RESUME.
-async fn change(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
-    let command = cx.entry.name;
-    let added = if command == "region|add" { Some(parse_address(cx)?) } else { None };
+enum Change {
+    Add(String),
+    Remove,
+    Pause,
+    Resume,
+}
+
+async fn change(cx: &mut Context<'_>, regions: &Arc<Regions>, change: Change) -> Outcome {
     let answer = async |cx: &mut Context<'_>| {
         let open = open_region(cx, regions).await?;
         let name = String::from_utf8_lossy(cx.args.at(2));
         // The other region may be slow to answer, and a succession would wait for the pass.
         cx.session.routing.end();
         let work = async {
-            match &added {
-                Some(address) => open.region.add(address).await,
-                None if command == "region|remove" => open.region.remove(&name).await,
-                None => open.region.pause(&name, command == "region|pause"),
+            match &change {
+                Change::Add(address) => open.region.add(address).await,
+                Change::Remove => open.region.remove(&name).await,
+                Change::Pause => open.region.pause(&name, true),
+                Change::Resume => open.region.pause(&name, false),
             }
         };
         let outcome = tokio::select! {

@@ -63,8 +63,11 @@ pub(super) async fn alter(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> O
 }
 
 /// PIPELINE.PAUSE and PIPELINE.RESUME.
-pub(super) async fn set_paused(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Outcome {
-    let is_paused = cx.entry.name == "pipeline.pause";
+pub(super) async fn set_paused(
+    cx: &mut Context<'_>,
+    pipelines: &Arc<Pipelines>,
+    is_paused: bool,
+) -> Outcome {
     let plan = |cx: &Context<'_>, known: &Known| {
         Ok(Change { after: Some(Definition { is_paused, ..named(cx, known)? }), position: None })
     };

@@ -57,13 +57,17 @@ pub(crate) fn declare(commands: &mut Commands, pipelines: &Arc<Pipelines>) {
         ))
         .complexity("O(N) for N bytes of all definitions");
     group
-        .command_with("pipeline.pause", Exactly(2), pipelines, manage::set_paused)
+        .command_with("pipeline.pause", Exactly(2), pipelines, async |cx, pipelines| {
+            manage::set_paused(cx, pipelines, true).await
+        })
         .flags(common | Flags::WRITE)
         .summary("Stops the deliveries of a pipeline, which keeps its position.")
         .arguments("name:string")
         .complexity("O(N) for N bytes of all definitions");
     group
-        .command_with("pipeline.resume", Exactly(2), pipelines, manage::set_paused)
+        .command_with("pipeline.resume", Exactly(2), pipelines, async |cx, pipelines| {
+            manage::set_paused(cx, pipelines, false).await
+        })
         .flags(common | Flags::WRITE)
         .summary("Lets a paused pipeline continue.")
         .arguments("name:string")
