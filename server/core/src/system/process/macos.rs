@@ -4,7 +4,7 @@ use super::{ProcessMemory, ProcessTime, portable};
 
 impl ProcessMemory {
     /// The current values; zeros if the system does not tell.
-    pub fn now() -> Self {
+    pub(crate) fn now() -> Self {
         // SAFETY: the struct has only integers, so zeros are valid. It is the one that this flavour
         // fills; a later flavour would write beyond it.
         let info = unsafe {
@@ -26,7 +26,7 @@ impl ProcessMemory {
 
 impl ProcessTime {
     /// The current values; zeros if the system does not tell.
-    pub fn now() -> Self {
+    pub(crate) fn now() -> Self {
         portable::process_time()
     }
 

@@ -9,7 +9,7 @@ use super::{Completion, Operation, Received, Then};
 pub(crate) enum Ring {}
 
 impl Ring {
-    pub fn open() -> io::Result<(Self, File)> {
+    pub(crate) fn open() -> io::Result<(Self, File)> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
@@ -17,7 +17,7 @@ impl Ring {
         match *self {}
     }
 
-    pub fn run<'b>(
+    pub(crate) fn run<'b>(
         &mut self,
         _: impl Iterator<Item = (RawFd, &'b [u8])>,
         _: &mut [usize],
@@ -28,11 +28,11 @@ impl Ring {
         match *self {}
     }
 
-    pub fn bytes(&self, _: &Received) -> &[u8] {
+    pub(crate) fn bytes(&self, _: &Received) -> &[u8] {
         match *self {}
     }
 
-    pub fn give_back(&mut self, _: Received) {
+    pub(crate) fn give_back(&mut self, _: Received) {
         match *self {}
     }
 }
