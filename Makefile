@@ -324,9 +324,11 @@ endif
 planted-faults: ## the node's simulation finds each fault that is put in
 	cargo test $(WORKSPACE) --lib -- --ignored is_found
 
+# Three of the scenarios have seven unoptimized servers each. Together they overload two cores.
 regions-planted: ## the scenarios of regions find each fault that is put in (as root)
-	cargo build $(LEAN) -p ferrokit-server --bin ferrokit-server --features json,ferrokit-regions/planted-faults
-	scripts/regions --server $(TARGET)/lean/unoptimized/ferrokit-server --seed 1 --planted all
+	cargo build $(LEAN) -p ferrokit-server -p ferrokit-regions --bin ferrokit-server \
+	  --features ferrokit-server/json,ferrokit-regions/planted-faults
+	scripts/regions --server $(TARGET)/lean/unoptimized/ferrokit-server --seed 1 --planted all --jobs 1
 
 slowdown: ## whether the benchmark notices a slower engine (on an idle machine)
 	cargo bench --locked -p ferrokit-bench --bench slowdown
