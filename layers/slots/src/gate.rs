@@ -67,6 +67,8 @@ pub struct View {
     pub(crate) holds_any: bool,
     /// When they stop waiting, on the monotonic clock.
     pub(crate) held_until: Duration,
+    /// The cluster has forgotten this server, so it gets no lease and no map any more.
+    pub(crate) is_forgotten: bool,
     /// Changes when slots are lost that were not held.
     pub(crate) tenure: u64,
     /// The shard of each slot. 0 is none.
@@ -196,7 +198,11 @@ impl Gate {
     ) -> Route<'v> {
         let Some(owner) = view.owner(slot) else { return Route::Unassigned };
         let is_own = view.shard().is_some_and(|shard| shard.id == owner.id);
-        if self.is_down(now) {
+        let elsewhere = view.map.servers.get(&owner.primary).map_or(Route::Down, Route::Elsewhere);
+        if view.is_forgotten && owner.primary != view.node {
+            // The cluster is not down, and some clients still have this server in their maps.
+            elsewhere
+        } else if self.is_down(now) {
             Route::Down
         } else if view.held.contains(slot) {
             if now < view.held_until { Route::Undecided } else { Route::Overdue }
@@ -205,7 +211,7 @@ impl Gate {
         } else if is_own && intent == Intent::AnyCopy {
             Route::OnCopy
         } else {
-            view.map.servers.get(&owner.primary).map_or(Route::Down, Route::Elsewhere)
+            elsewhere
         }
     }
 

@@ -125,7 +125,7 @@ impl Cluster<'_> {
 
     async fn forget(&self, member: &Member) -> Result<Progress> {
         if let Some(server) = self.observation.server_at(member) {
-            // A forgotten server redirects clients only until its lease ends.
+            // The map of a forgotten server gets no updates.
             server.instance.hide_from_clients(self.owner).await?;
         }
         self.order(self.contact()?, &["FORGET", &member.id]).await?;

@@ -177,6 +177,7 @@ impl Agent {
         Box::pin(async move {
             tokio::join!(
                 self.follow_catalog(cluster),
+                self.note_removal(cluster),
                 self.keep_map_stored(),
                 self.report_for_ever(),
                 self.keep_duty(),

@@ -38,6 +38,8 @@ pub(super) struct State {
     pub(super) unrecorded: SlotSet,
     /// The server is about to leave its cluster, or to end.
     pub(super) is_suspended: bool,
+    /// The Raft group has shut this server out. The map that says why may not have arrived.
+    is_removed: bool,
     pub(super) proposal: Option<Proposal>,
 }
 
@@ -96,6 +98,7 @@ impl State {
             holds_any: !held.is_empty() || led.is_some() && !is_serving,
             held,
             held_until: if is_held_anew { now + hold_time } else { before.held_until },
+            is_forgotten: self.is_removed || map.forgotten.contains_key(&self.node),
             tenure: before.tenure + u64::from(has_lost),
             owners: Arc::clone(&self.owners),
         }
@@ -147,6 +150,11 @@ impl Agent {
             state.is_suspended = true;
             state.is_admitted = false;
         });
+    }
+
+    pub(super) async fn note_removal(&self, cluster: &Cluster) {
+        cluster.retired().await;
+        self.change(|state| state.is_removed = cluster.is_removed());
     }
 
     /// Takes a map of this cluster, if it is newer.

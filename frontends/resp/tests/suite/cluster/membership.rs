@@ -1,5 +1,8 @@
 //! Servers come and go.
 
+use rustix::process::Signal;
+
+use super::failover::{pause, signal};
 use super::*;
 use crate::support::refusal;
 
@@ -61,6 +64,26 @@ fn a_store_becomes_the_first_shard_and_the_cluster_grows_and_shrinks() {
 
     members[0].restart();
     assert_eq!(members[0].info("cluster_slots_assigned"), "0", "a forgotten server begins alone");
+}
+
+#[test]
+fn a_forgotten_server_redirects_its_clients_also_without_a_lease() {
+    let members: [Member; 4] = cluster(&[]);
+    let [low, high, leaving @ ..] = &members;
+    let ids = leaving.each_ref().map(Member::id);
+    low.order(&format!("CLUSTER FORGET {}", ids[0]));
+    // This one misses the last map, and learns only that the others shut it out.
+    pause(&leaving[1]);
+    low.order(&format!("CLUSTER FORGET {}", ids[1]));
+    signal(&leaving[1], Signal::CONT);
+
+    for forgotten in leaving {
+        forgotten.await_info("cluster_state", "fail");
+        let mut client = forgotten.client();
+        client.ask("READONLY");
+        until("it redirects", || client.ask(&format!("GET {}", LOW.0)) == low.moved(LOW.1));
+        assert_eq!(client.ask(&format!("SET {} 1", HIGH.0)), high.moved(HIGH.1));
+    }
 }
 
 #[test]
