@@ -140,7 +140,7 @@ impl HybridLogConfig {
         let mut config = Self { directory: url.path().to_owned(), ..Self::default() };
         if let Some(bytes) = url.take_bytes("memory")? {
             config.memory_bytes = bytes;
-            let half = (bytes / 2).clamp(BUCKET_BYTES, MAX_MEMORY_BYTES);
+            let half = (bytes / 2).clamp(BUCKET_BYTES, MAX_BUCKETS * BUCKET_BYTES);
             // With a directory the index counts against `memory`, and takes 50 % more while it
             // grows.
             config.index_bytes_max = match config.directory.is_empty() {

@@ -29,6 +29,7 @@ const MIN_PAGES: u64 = 2;
 const GARBAGE_PARTS: u64 = 3;
 /// Below this many bytes for a record, a copy costs by the record, and mostly in cache misses.
 const SMALL_RECORD_BYTES: u64 = 256;
+const REPLAYED_BYTES_OF_SMALL_STORE: u64 = 1 << 30;
 
 /// The task that compacts pages in memory.
 #[derive(Default)]
@@ -75,7 +76,9 @@ impl ResidentCompaction {
         let frees_files =
             ends_segment && tiers.segments.used_bytes() > 2 * store.log.used_words() * 8;
         // It also keeps a replay within the memory, and so the reserve within its bound.
-        if frees_files || disk.replayed_bytes() > tiers.config.memory_bytes {
+        let replayed_max =
+            replayed_bytes_max(tiers.config.memory_bytes, store.log.used_words() * 8);
+        if frees_files || disk.replayed_bytes() > replayed_max {
             tiers.job.checkpoints.add();
         }
         Ok(Progress::More)
@@ -100,6 +103,12 @@ impl ResidentCompaction {
         let limit = log.used_words() / 100 * percent / parts;
         log.dead_words() > limit.max(log.page_words() as u64)
     }
+}
+
+/// The reserve has room for a replay. So with much memory, a small store must not wait for as much
+/// garbage as that memory holds.
+fn replayed_bytes_max(memory_bytes: u64, used_bytes: u64) -> u64 {
+    memory_bytes.min(REPLAYED_BYTES_OF_SMALL_STORE.max(2 * used_bytes))
 }
 
 /// The result of compacting a page.
@@ -178,5 +187,17 @@ impl Store {
             self.census.exchange(physical, None, self.census.of_new(&plan));
         }
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(loom))]
+mod tests {
+    #[test]
+    fn a_replay_follows_the_store_and_not_a_large_memory() {
+        const GIB: u64 = 1 << 30;
+        assert_eq!(super::replayed_bytes_max(64 * GIB, 1 << 20), GIB);
+        assert_eq!(super::replayed_bytes_max(64 * GIB, 10 * GIB), 20 * GIB);
+        assert_eq!(super::replayed_bytes_max(1 << 20, 1 << 20), 1 << 20);
     }
 }
