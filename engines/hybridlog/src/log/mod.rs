@@ -65,6 +65,8 @@ struct PageState {
     dead_words: AtomicU64,
     /// The words that stayed empty because a checkpoint closed the page early.
     unused_words: AtomicU64,
+    /// The words at its end that were too few for the next record.
+    gap_words: AtomicU64,
     /// The epoch that ended when the page was closed, or [`NOT_CLOSED`]. Once that epoch is safe,
     /// all records of the page are fully written.
     closed_epoch: AtomicU64,
@@ -344,6 +346,8 @@ impl RecordLog {
                     // stops scans.
                     let address = LogicalAddress::new(page, offset as u64, self.page_words_log2);
                     Record::write_end_of_page(self.record(address).words());
+                    let gap = (self.page_words() - offset) as u64;
+                    self.page(page).gap_words.store(gap, Ordering::Relaxed);
                 }
             } else {
                 self.open_page(tail >> OFFSET_BITS, words, purpose)?;
@@ -382,6 +386,7 @@ impl RecordLog {
         state.frame.store(frame, Ordering::Release);
         state.dead_words.store(0, Ordering::Relaxed);
         state.unused_words.store(0, Ordering::Relaxed);
+        state.gap_words.store(0, Ordering::Relaxed);
         state.closed_epoch.store(NOT_CLOSED, Ordering::Relaxed);
         self.tail.0.store(page << OFFSET_BITS, Ordering::Release);
         // Every allocation in the full page happened in this epoch or an earlier one.
@@ -471,7 +476,20 @@ impl RecordLog {
         closed.sum::<u64>() + tail.offset(log2) as u64
     }
 
-    /// Returns the words of the records in a closed page that is in memory.
+    /// Returns the words of the records in a page that is in memory, without a gap at its end.
+    pub(crate) fn record_words_of(&self, page: u64) -> u64 {
+        let tail = self.tail();
+        match page.cmp(&tail.page(self.page_words_log2)) {
+            std::cmp::Ordering::Less => {
+                let gap = self.page(page).gap_words.load(Ordering::Relaxed);
+                self.used_words_of(page).saturating_sub(gap)
+            }
+            std::cmp::Ordering::Equal => tail.offset(self.page_words_log2) as u64,
+            std::cmp::Ordering::Greater => 0,
+        }
+    }
+
+    /// Returns the words of the records in a closed page that is in memory, and of a gap at its end.
     pub(crate) fn used_words_of(&self, page: u64) -> u64 {
         (1 << self.page_words_log2) - self.page(page).unused_words.load(Ordering::Relaxed)
     }

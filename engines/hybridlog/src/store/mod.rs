@@ -85,7 +85,7 @@ pub(crate) struct Store {
     memory_compaction: Mutex<MemoryCompaction>,
     /// Pages before this one are to be compacted: a keyspace was cleared since they were written.
     collect_before_page: AtomicU64,
-    /// About the bytes that partitions have cleared since that page was set.
+    /// About the bytes that were cleared since that page was set.
     cleared_bytes: AtomicU64,
     /// 1 while the upkeep job has work and has not been woken for it.
     upkeep_wanted: CachePadded<AtomicU64>,
@@ -248,9 +248,13 @@ impl Store {
         let page_bytes = (self.log.page_words() * 8) as u64;
         let limit = self.log.frames() as u64 * page_bytes;
         let used = self.log.used_frames() as u64 * page_bytes;
+        let data_bytes = match &self.tiers {
+            Some(tiers) => tiers.live_bytes(&self.log),
+            None => used.saturating_sub(self.log.dead_words() * 8),
+        };
         let mut stats = Stats::new();
         stats
-            .push("data_bytes", used - (self.log.dead_words() * 8).min(used))
+            .push("data_bytes", data_bytes)
             .push("memory_limit_bytes", limit)
             .push("pages_used_bytes", used)
             .push("records_dead_bytes", self.log.dead_words() * 8)

@@ -58,6 +58,10 @@ pub(super) struct Garbage {
     pub(super) unread: CachePadded<AtomicU64>,
     /// Of the flushed pages, as the survey has measured them.
     pub(super) surveyed_words: AtomicU64,
+    /// How many keyspaces were cleared since the opening.
+    pub(super) clears: AtomicU64,
+    /// Of cleared keyspaces in the pages that the survey does not see yet.
+    pub(super) unflushed_cleared_words: AtomicU64,
     /// Dropped unflushed since the last checkpoint. A replay writes them again.
     pub(super) dropped_words: AtomicU64,
 }
@@ -171,6 +175,27 @@ impl Tiers {
             // During recovery, `open` returns this error.
             None => error.into_poison(),
         }
+    }
+
+    /// Returns the bytes of the records in all tiers, live or dead.
+    pub(super) fn stored_bytes(&self, log: &RecordLog) -> u64 {
+        let (compacted_bytes, _) = self.segments.bytes_before(log.begin_page());
+        let flushed_bytes = self.segments.used_bytes().saturating_sub(compacted_bytes);
+        let unflushed = self.paging.flushed_page()..=log.tail_page();
+        flushed_bytes + unflushed.map(|page| log.record_words_of(page) * 8).sum::<u64>()
+    }
+
+    /// Estimates the bytes of the live records in all tiers.
+    pub(super) fn live_bytes(&self, log: &RecordLog) -> u64 {
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let unflushed = self.paging.flushed_page()..=log.tail_page();
+        // The counters react at once, and the survey also finds what they miss.
+        let counted_words = count(&self.garbage.dead_words.0) + log.dead_words();
+        let unflushed_words: u64 = unflushed.map(|page| log.dead_words_of(page)).sum();
+        let measured_words = count(&self.garbage.surveyed_words) + unflushed_words;
+        let cleared_words = count(&self.garbage.unflushed_cleared_words);
+        let garbage_words = counted_words.max(measured_words) + cleared_words;
+        self.stored_bytes(log).saturating_sub(garbage_words * 8)
     }
 
     pub(crate) fn stats_into(&self, log: &RecordLog, stats: &mut Stats) {

@@ -5,6 +5,7 @@ mod support;
 
 mod backup;
 mod changes;
+mod clears;
 mod common;
 mod concurrency;
 mod damage;

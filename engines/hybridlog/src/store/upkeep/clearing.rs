@@ -13,7 +13,7 @@ use crate::primitive::Ordering;
 use crate::store::Store;
 use crate::store::tiers::{Tiers, stalled};
 
-/// Partitions start a compaction of all pages once they have cleared one part in so many of them.
+/// Clears start a compaction of all pages once they have left one part in so many of them dead.
 /// Otherwise each clear of a few keys would copy the whole store.
 const CLEARED_PARTS: u64 = 8;
 /// What an entry counts for without the census.
@@ -34,13 +34,14 @@ impl Store {
         let Some(old) = old else { return Ok(ticket) };
         self.census.drop_keyspace(&old);
         old.list().drop_keys();
-        if !old.is_in_partition() || self.adds_enough_garbage(&old) {
-            // Its records are not counted as dead: they are found by going through all pages.
-            self.cleared_bytes.store(0, Ordering::Relaxed);
-            self.collect_before_page.fetch_max(self.log.tail_page() + 1, Ordering::AcqRel);
+        // Without a directory, nothing would measure the garbage later.
+        let is_unmeasured = self.tiers.is_none() && !old.is_in_partition();
+        if is_unmeasured || self.adds_enough_garbage(&old) {
+            self.collect_cleared();
         }
         match &self.tiers {
             Some(tiers) => {
+                tiers.garbage.clears.fetch_add(1, Ordering::Release);
                 tiers.job.stays_full.store(false, Ordering::Release);
                 survey::check_again(tiers);
             }
@@ -51,14 +52,30 @@ impl Store {
         Ok(ticket)
     }
 
-    /// Counts a cleared keyspace of a partition. Returns whether a round through all pages is worth it
-    /// now. Without the census the size may be too low, and the survey finds the rest.
+    /// Counts a cleared keyspace. Returns whether a round through all pages is worth it now. Without
+    /// the census the size may be too low, and [the job](super::cleared_garbage) finds the rest.
     fn adds_enough_garbage(&self, cleared: &PhysicalKeyspace) -> bool {
         let bytes = cleared.usage().get().bytes.max(cleared.entries() * GUESSED_ENTRY_BYTES);
         let garbage = self.cleared_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        let pages = self.log.tail_page().saturating_sub(self.log.begin_page());
-        garbage * CLEARED_PARTS >= pages * self.log.page_words() as u64 * 8
+        self.is_worth_a_round(garbage)
             || self.journal().is_some_and(|journal| !journal.log().reserve().is_whole())
+    }
+
+    /// Whether so many bytes of cleared keyspaces justify the copying of all other records.
+    pub(super) fn is_worth_a_round(&self, cleared_bytes: u64) -> bool {
+        let pages = self.log.tail_page().saturating_sub(self.log.begin_page());
+        let stored_bytes = match &self.tiers {
+            Some(tiers) => tiers.stored_bytes(&self.log),
+            None => pages * self.log.page_words() as u64 * 8,
+        };
+        cleared_bytes * CLEARED_PARTS >= stored_bytes
+    }
+
+    /// Has all present pages compacted. The records of cleared keyspaces are not counted as dead, so
+    /// only a round through all pages finds them.
+    pub(super) fn collect_cleared(&self) {
+        self.cleared_bytes.store(0, Ordering::Relaxed);
+        self.collect_before_page.fetch_max(self.log.tail_page() + 1, Ordering::AcqRel);
     }
 
     /// Whether there may be pages with records of cleared keyspaces.

@@ -12,10 +12,11 @@ use std::time::Duration;
 use ferrokit_engine::{Error, Result};
 use ferrokit_storage::Progress;
 
-use super::DiskStore;
+use super::cleared_garbage::ClearedGarbage;
 use super::device_space::GARBAGE_PERCENT_WHEN_SHORT;
 use super::migration::Migration;
 use super::survey::Survey;
+use super::{DiskStore, any_more};
 use crate::address::LogicalAddress;
 use crate::disk::image::{StoredRecord, read_record};
 use crate::index::table::Access;
@@ -42,6 +43,7 @@ const HALT_TIME: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(super) struct DiskCompaction {
     survey: Survey,
+    cleared: ClearedGarbage,
     /// The tail page after the last step, less the pages that the step has filled itself.
     paced_page: Option<u64>,
     /// The last page of this round.
@@ -76,10 +78,11 @@ impl UnmetWords {
 
 impl DiskCompaction {
     /// Brings the measure of the garbage up to date.
-    pub(super) fn survey(&mut self, disk: DiskStore<'_>) -> Progress {
-        let progress = self.survey.step(disk);
+    pub(super) fn survey(&mut self, disk: DiskStore<'_>) -> Result<Progress> {
+        let surveyed = self.survey.step(disk);
         disk.tiers.garbage.surveyed_words.store(self.survey.garbage_bytes() / 8, Ordering::Relaxed);
-        progress
+        let cleared = self.cleared.step(disk, self.survey.cleared_bytes())?;
+        Ok(any_more([surveyed, cleared]))
     }
 
     /// Compacts the oldest page if enough is dead. `is_short` says that the device is nearly full.

@@ -7,7 +7,7 @@
 //! | module | task |
 //! |---|---|
 //! | [`growth`] | doubling the index |
-//! | [`clearing`] | dropping the pages of cleared keyspaces |
+//! | [`clearing`], [`cleared_garbage`] | dropping the pages of cleared keyspaces; measuring their records |
 //! | [`memory_compaction`] | reclaiming memory, in an engine without a data directory |
 //! | [`resident_compaction`] | reclaiming memory, in an engine with one whose pages are all in memory |
 //! | [`paging`] | flushing pages to disk, and evicting them from memory |
@@ -20,6 +20,7 @@
 //! | [`erasure`] | removing the bytes of cleared keyspaces from all files |
 //! | [`device_space`] | the reserve, and freeing space on a full device |
 
+mod cleared_garbage;
 mod clearing;
 mod damaged_records;
 mod device_space;
@@ -152,7 +153,7 @@ impl DiskTasks {
             migration.step(store, tiers, checkpointer.pages())?,
         ]);
         compaction.required_before = erasure.end_page();
-        let surveyed = compaction.survey(disk);
+        let surveyed = compaction.survey(disk)?;
         space.step(disk, checkpointer)?;
         // On a full device, compaction has to free files.
         let mut compacted = match space.is_short() || checkpointer.is_busy(tiers) {

@@ -74,6 +74,8 @@ struct Probe {
     page: u64,
     /// The share of the record that compaction would not copy, in percent.
     garbage_percent: u64,
+    /// Whether the record has died with its keyspace.
+    is_cleared: bool,
     /// `None` once the record is dead.
     live: Option<LiveRecord>,
 }
@@ -108,6 +110,11 @@ impl Survey {
     pub(super) fn garbage_bytes(&self) -> u64 {
         let percents: u64 = self.probes.iter().map(|probe| probe.garbage_percent).sum();
         (percents * self.stretch_bytes / 100).min(self.passed_bytes)
+    }
+
+    /// The part of the garbage that clears have left.
+    pub(super) fn cleared_bytes(&self) -> u64 {
+        self.probes.iter().filter(|probe| probe.is_cleared).count() as u64 * self.stretch_bytes
     }
 
     /// Picks probes in new pages, and checks the live ones if the store has changed.
@@ -260,7 +267,7 @@ impl Probe {
     /// `filled` is the record's size without its slack, which compaction does not copy.
     fn new(page: u64, address: LogicalAddress, record: &StoredRecord<'_>, filled: usize) -> Self {
         if record.header.is_removed() || record.header.is_tombstone() {
-            return Self { page, garbage_percent: 100, live: None };
+            return Self { page, garbage_percent: 100, is_cleared: false, live: None };
         }
         let suffix = owner_of(record.physical).and_then(|_| owner_suffix(record.value));
         let live = LiveRecord {
@@ -272,7 +279,7 @@ impl Probe {
             witness: None,
         };
         let garbage_percent = ((record.size_bytes - filled) * 100 / record.size_bytes) as u64;
-        Self { page, garbage_percent, live: Some(live) }
+        Self { page, garbage_percent, is_cleared: false, live: Some(live) }
     }
 
     fn check(&mut self, store: &Store, tiers: &Tiers) -> Result<()> {
@@ -287,6 +294,8 @@ impl Probe {
             }
         })?;
         if !stays {
+            let guard = store.epochs.enter();
+            self.is_cleared = !store.keyspaces.load_paused(&guard).has_records_of(live.physical);
             self.garbage_percent = 100;
             self.live = None;
         }
