@@ -110,6 +110,26 @@ impl EngineUrl {
         Ok(self)
     }
 
+    /// Returns this URL with an option, in place of any value that it has.
+    #[must_use]
+    pub fn with_option(mut self, option: &str, value: impl ToString) -> Self {
+        let options = self.options.get_mut();
+        options.retain(|(key, _)| key != option);
+        options.push((option.to_owned(), value.to_string()));
+        self
+    }
+
+    /// Returns this URL with an option, unless it has that already.
+    #[must_use]
+    pub fn with_default(self, option: &str, value: impl ToString) -> Self {
+        if self.has(option) { self } else { self.with_option(option, value) }
+    }
+
+    /// Returns whether the URL has an option that is not taken yet.
+    pub fn has(&self, option: &str) -> bool {
+        self.options.borrow().iter().any(|(key, _)| key == option)
+    }
+
     /// Returns the wrapper around the engine, such as `mvcc`, if any.
     pub fn wrapper(&self) -> Option<&str> {
         self.wrapper.as_deref()
@@ -273,6 +293,13 @@ mod tests {
         assert_eq!(url.take_duration("sync").unwrap(), Some(Duration::from_secs(5)));
         let error = url.finish().unwrap_err().to_string();
         assert!(error.contains("no option \"cache\""), "{error}");
+    }
+
+    #[test]
+    fn a_program_replaces_options_or_adds_them() {
+        let url = EngineUrl::parse("lsm:data?a=1&b=2").unwrap();
+        let url = url.with_default("a", 7).with_option("b", 8).with_default("c", "x&y");
+        assert_eq!(url, EngineUrl::parse("lsm:data?a=1&b=8&c=x%26y").unwrap());
     }
 
     #[test]

@@ -11,6 +11,8 @@
 //! Every engine also takes the options of a [`DataLimit`](ferrokit_engine::DataLimit):
 //! `hybridlog:./cache?data_limit=10GiB&eviction=allkeys-lfu`.
 //!
+//! A program that has a budget of memory lets [`with_default_memory`] choose the option `memory`.
+//!
 //! A directory belongs to the engine and the wrapper that it was first opened with. Others refuse
 //! it.
 //!
@@ -29,6 +31,7 @@ mod read_only;
 #[cfg(all(feature = "dash", feature = "hybridlog", feature = "logmap", feature = "lsm"))]
 #[cfg(all(feature = "memory", feature = "mvcc"))]
 mod reference;
+mod sizing;
 mod store_files;
 mod tools;
 
@@ -46,6 +49,7 @@ pub use options::COMMON_OPTIONS;
 use options::CommonOptions;
 pub use read_only::read_only_view;
 use read_only::{ReadOnlyOptions, Reader};
+pub use sizing::{memory_of, url_of_copy, with_default_memory};
 pub use store_files::is_store_file;
 pub use tools::{Dump, Repaired, Verified, dump, repair, verify};
 

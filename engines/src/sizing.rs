@@ -1,0 +1,241 @@
+//! Chooses the option `memory` of an engine, for a program that has a budget.
+//!
+//! `hybridlog` and `lsm` have that option. The other engines keep all their data in memory, so their
+//! URLs stay as they are.
+
+use ferrokit_engine::{EngineUrl, Result};
+use ferrokit_storage::Host;
+
+/// A copy of a store is opened with one part in so many of the store's memory.
+const COPY_PARTS: u64 = 8;
+
+/// What an engine needs beside its option `memory`.
+trait Sizing {
+    fn default_bytes(&self) -> u64;
+
+    /// Returns the least `memory` that the other options, and the directory, allow.
+    fn least_bytes(&self, host: &Host, url: &EngineUrl) -> Result<u64>;
+
+    /// Sets the options whose defaults must not follow a `memory` that the user has not chosen.
+    fn adapt(&self, url: EngineUrl, _bytes: u64) -> EngineUrl {
+        url
+    }
+
+    /// Sets the options for a copy of a store that has `original_bytes`.
+    fn adapt_copy(&self, url: EngineUrl, original_bytes: u64) -> EngineUrl;
+}
+
+/// Returns the memory that the engine of a URL may take; `None` if it has no option for that.
+///
+/// # Errors
+/// `InvalidArgument` if the option is no size.
+pub fn memory_of(url: &EngineUrl) -> Result<Option<u64>> {
+    let Some(sizing) = sizing_of(url) else { return Ok(None) };
+    Ok(Some(bytes_of(url, "memory")?.unwrap_or(sizing.default_bytes())))
+}
+
+/// Gives the engine about `bytes` of memory, unless the URL has the option `memory`. It gets more
+/// only if it could not open with that.
+///
+/// # Errors
+/// `InvalidArgument` for an option that is no size.
+pub fn with_default_memory(host: &Host, url: EngineUrl, bytes: u64) -> Result<EngineUrl> {
+    let Some(sizing) = sizing_of(&url).filter(|_| !url.has("memory")) else { return Ok(url) };
+    let bytes = rounded(bytes).max(sizing.least_bytes(host, &url)?);
+    Ok(sizing.adapt(url, bytes).with_option("memory", bytes))
+}
+
+/// Returns the URL of a copy in `directory`, such as a checkpoint, that is opened for a while beside
+/// the store of `url`. The copy gets an eighth of that store's memory.
+///
+/// # Errors
+/// `InvalidArgument` for an option that is no size.
+pub fn url_of_copy(host: &Host, url: EngineUrl, directory: &str) -> Result<EngineUrl> {
+    let url = url.with_path(directory)?;
+    let Some((sizing, original_bytes)) = sizing_of(&url).zip(memory_of(&url)?) else {
+        return Ok(url);
+    };
+    let url = sizing.adapt_copy(url, original_bytes);
+    let bytes = rounded(original_bytes / COPY_PARTS).max(sizing.least_bytes(host, &url)?);
+    Ok(url.with_option("memory", bytes))
+}
+
+fn sizing_of(url: &EngineUrl) -> Option<&'static dyn Sizing> {
+    let all: &[(&str, &'static dyn Sizing)] = &[
+        #[cfg(feature = "hybridlog-lean")]
+        ("hybridlog", &hybridlog::HybridLog),
+        #[cfg(feature = "lsm-lean")]
+        ("lsm", &lsm::Lsm),
+    ];
+    all.iter().find(|(name, _)| *name == url.engine()).map(|(_, sizing)| *sizing)
+}
+
+/// Reads an option, and leaves it in the URL.
+fn bytes_of(url: &EngineUrl, option: &str) -> Result<Option<u64>> {
+    url.clone().take_bytes(option)
+}
+
+/// Keeps the four highest bits. So the result is a multiple of every page of which it holds eight.
+fn rounded(bytes: u64) -> u64 {
+    let unit = 1 << bytes.max(8).ilog2().saturating_sub(3);
+    bytes / unit * unit
+}
+
+#[cfg(feature = "hybridlog-lean")]
+mod hybridlog {
+    use ferrokit_engine::{EngineUrl, Result};
+    use ferrokit_hybridlog::{HybridLogConfig, tools};
+    use ferrokit_storage::Host;
+
+    use super::{Sizing, bytes_of};
+
+    const PAGES_MIN: u64 = 8;
+    const INDEX_BYTES_MAX: u64 = 256 << 30;
+    /// The largest page that the engine chooses by itself.
+    const DEFAULT_PAGE_BYTES: u64 = 4 << 20;
+
+    pub(super) struct HybridLog;
+
+    impl Sizing for HybridLog {
+        fn default_bytes(&self) -> u64 {
+            HybridLogConfig::default().memory_bytes
+        }
+
+        fn least_bytes(&self, host: &Host, url: &EngineUrl) -> Result<u64> {
+            // If the directory cannot be read, the opening says why.
+            let directory = Some(url.path()).filter(|path| !path.is_empty());
+            let stored = || tools::page_bytes(host, directory?).ok()?;
+            let page_bytes = bytes_of(url, "page")?.or_else(stored).unwrap_or(DEFAULT_PAGE_BYTES);
+            Ok(page_bytes.saturating_mul(PAGES_MIN))
+        }
+
+        /// The copy has the index of the original, which must not count as full.
+        fn adapt_copy(&self, url: EngineUrl, original_bytes: u64) -> EngineUrl {
+            let index_bytes = bytes_of(&url, "index").ok().flatten().unwrap_or(1);
+            let most = (original_bytes / 2).max(index_bytes).min(INDEX_BYTES_MAX);
+            let index_max: u64 = 1 << most.max(1).ilog2();
+            url.with_default("index_max", index_max)
+        }
+    }
+}
+
+#[cfg(feature = "lsm-lean")]
+mod lsm {
+    use ferrokit_engine::{EngineUrl, Result};
+    use ferrokit_lsm::LsmConfig;
+    use ferrokit_storage::Host;
+
+    use super::{Sizing, bytes_of};
+
+    const LEAST_BYTES: u64 = 4 << 20;
+
+    pub(super) struct Lsm;
+
+    impl Sizing for Lsm {
+        fn default_bytes(&self) -> u64 {
+            LsmConfig::new("").memory_bytes
+        }
+
+        fn least_bytes(&self, _: &Host, url: &EngineUrl) -> Result<u64> {
+            let memtable_bytes = bytes_of(url, "memtable")?.unwrap_or(0);
+            Ok(memtable_bytes.saturating_mul(2).max(LEAST_BYTES))
+        }
+
+        /// Further memory goes to the cache. A larger memtable would prolong a recovery.
+        fn adapt(&self, url: EngineUrl, bytes: u64) -> EngineUrl {
+            let usual = LsmConfig::new("");
+            if bytes <= usual.memory_bytes {
+                return url;
+            }
+            url.with_default("memtable", usual.memtable_bytes)
+                .with_default("file", usual.file_bytes)
+                .with_default("log_segment", usual.log_segment_bytes)
+        }
+
+        /// A checkpoint has no log, so a small memtable will do.
+        fn adapt_copy(&self, url: EngineUrl, _: u64) -> EngineUrl {
+            url.take("memtable");
+            url
+        }
+    }
+}
+
+#[cfg(test)]
+#[cfg(all(feature = "hybridlog", feature = "lsm", feature = "memory"))]
+mod tests {
+    use ferrokit_engine::{Durability, KeyspaceId, WriteOptions};
+    use ferrokit_storage::sim::SimMachine;
+
+    use super::*;
+    use crate::open_parsed;
+
+    const MIB: u64 = 1 << 20;
+
+    fn url(text: &str) -> EngineUrl {
+        EngineUrl::parse(text).unwrap()
+    }
+
+    /// Opens a store, and returns the memory that its engine says it has.
+    fn memory_when_open(host: &Host, url: &EngineUrl) -> Option<u64> {
+        let engine = open_parsed(host, url).unwrap();
+        let options = WriteOptions::with_durability(Durability::Memory);
+        host.wait(engine.put(KeyspaceId::DEFAULT, b"key", b"value", None, &options)).unwrap();
+        let bytes = engine.stats().get("memory_limit_bytes");
+        host.wait(engine.close()).unwrap();
+        bytes
+    }
+
+    #[test]
+    fn an_engine_gets_the_memory_unless_its_url_decides() {
+        for (text, offered, expected) in [
+            ("hybridlog:data", 100 * MIB + 1, 96 * MIB),
+            ("hybridlog:", 0, 32 * MIB),
+            ("hybridlog:data?memory=16MiB", 100 * MIB, 16 * MIB),
+            ("hybridlog:data?page=16MiB", 100 * MIB, 128 * MIB),
+            ("lsm:data", 512 * MIB, 512 * MIB),
+            ("lsm:data?memtable=64MiB", 100 * MIB, 128 * MIB),
+        ] {
+            let host = SimMachine::new(1).host();
+            let fitted = with_default_memory(&host, url(text), offered).unwrap();
+            assert_eq!(memory_of(&fitted).unwrap(), Some(expected), "{text}");
+            assert_eq!(memory_when_open(&host, &fitted), Some(expected), "{text}");
+        }
+        let host = SimMachine::new(1).host();
+        assert_eq!(with_default_memory(&host, url("memory:"), MIB).unwrap(), url("memory:"));
+    }
+
+    #[test]
+    fn much_memory_does_not_enlarge_the_memtable() {
+        let host = SimMachine::new(1).host();
+        let fitted = with_default_memory(&host, url("lsm:data"), 64 << 30).unwrap();
+        assert_eq!(bytes_of(&fitted, "memtable").unwrap(), Some(32 * MIB));
+    }
+
+    #[test]
+    fn the_largest_machines_get_valid_options() {
+        let host = SimMachine::new(1).host();
+        let fitted = with_default_memory(&host, url("hybridlog:data"), 6 << 40).unwrap();
+        let copy = url_of_copy(&host, fitted.clone(), "copy").unwrap();
+        for url in [fitted, copy] {
+            ferrokit_hybridlog::HybridLogConfig::from_url(&url).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_store_opens_on_a_machine_that_is_too_small_for_its_pages() {
+        let host = SimMachine::new(1).host();
+        memory_when_open(&host, &url("hybridlog:data?memory=64MiB&page=8MiB"));
+        let fitted = with_default_memory(&host, url("hybridlog:data"), 40 * MIB).unwrap();
+        assert_eq!(memory_when_open(&host, &fitted), Some(64 * MIB));
+    }
+
+    #[test]
+    fn a_copy_gets_an_eighth_of_the_memory() {
+        for text in ["hybridlog:data?memory=128MiB", "lsm:data?memory=128MiB&memtable=64MiB"] {
+            let host = SimMachine::new(1).host();
+            memory_when_open(&host, &url(text));
+            let copy = url_of_copy(&host, url(text), "data").unwrap();
+            assert_eq!(memory_when_open(&host, &copy), Some(16 * MIB), "{text}");
+        }
+    }
+}
