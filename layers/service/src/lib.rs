@@ -1,5 +1,5 @@
 //! What `ferrokit-server` and `ferrokit-node` share as services of Linux: configuration files, the
-//! log, metrics and health over HTTP, signals and systemd.
+//! log, metrics and health over HTTP, the limit of memory, signals and systemd.
 //!
 //! The crate knows neither program's parameters. The tests of both programs exercise it.
 
@@ -8,6 +8,7 @@
 pub mod config_file;
 pub mod encoding;
 pub mod log;
+pub mod memory;
 pub mod metrics;
 pub mod signals;
 pub mod systemd;
