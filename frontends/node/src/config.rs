@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ferrokit_cluster::{CONTROLLER_ROLE, ELECTION_TIME, Options, PeerTls};
 use ferrokit_engine::{Error, Result};
+use ferrokit_mvcc::ViewOptions;
 use ferrokit_proto::DEFAULT_PORT;
 
 use crate::permissions::{User, check_users};
@@ -19,6 +20,12 @@ pub struct Config {
     /// The URL of the engine. It may also have the options `durability` (`sync`, `os` or `none`;
     /// by default the engine's strongest), `mvcc_versions` and `mvcc_version_memory`.
     pub engine: String,
+    /// The memory of the engine, unless its URL has the option `memory`. `None` is the engine's
+    /// default.
+    pub engine_memory_bytes: Option<u64>,
+    /// The memory of the older versions that open transactions need, unless the URL has the option
+    /// `mvcc_version_memory`.
+    pub version_bytes: usize,
     /// The addresses to listen on. Without TLS or tokens they must be loopback addresses.
     pub listen: Vec<SocketAddr>,
     /// The threads that serve connections. A node of a cluster has as many again for its replicas,
@@ -216,6 +223,8 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             engine: "lsm:./ferrokit-node-data".into(),
+            engine_memory_bytes: None,
+            version_bytes: ViewOptions::default().version_bytes,
             listen: vec![(Ipv4Addr::LOCALHOST, DEFAULT_PORT).into()],
             threads: 0,
             tls: None,
@@ -306,6 +315,8 @@ impl fmt::Debug for Config {
             .field("max_commit_streams", &self.max_commit_streams)
             .field("commit_retention", &self.commit_retention)
             .field("commit_retention_bytes", &self.commit_retention_bytes)
+            .field("engine_memory_bytes", &self.engine_memory_bytes)
+            .field("version_bytes", &self.version_bytes)
             .field("buffer_bytes", &self.buffer_bytes)
             .field("transaction_age", &self.transaction_age)
             .field("stall_timeout", &self.stall_timeout)

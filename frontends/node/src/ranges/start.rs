@@ -11,7 +11,6 @@ use ferrokit_cluster::{
     MapSession, Network, NodeId, Options, Security,
 };
 use ferrokit_engine::{Durability, Error, KeyspaceId, Result, WriteBatch};
-use ferrokit_mvcc::ViewOptions;
 use ferrokit_proto::v1::Reason;
 use ferrokit_storage::Host;
 use ferrokit_storage::atomic_file::join;
@@ -98,7 +97,7 @@ impl Opened {
             store,
             host: host.clone(),
             path: url.path().to_owned(),
-            version_bytes: version_bytes.unwrap_or(ViewOptions::default().version_bytes),
+            version_bytes: version_bytes.unwrap_or(config.version_bytes),
             transaction_age: config.transaction_age,
             retention: Retention::of(config),
             config: cluster.clone(),

@@ -62,7 +62,7 @@ impl Versioned {
         options.check()?;
         let mut views = ViewOptions::default();
         views.version_bytes =
-            url.take_bytes("mvcc_version_memory")?.map_or(views.version_bytes, size);
+            url.take_bytes("mvcc_version_memory")?.map_or(config.version_bytes, size);
         // The proxy limits them.
         views.max_watches = usize::MAX;
         views.has_short_timestamps = true;

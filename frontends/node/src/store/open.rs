@@ -51,7 +51,11 @@ impl Store {
     /// The caller has taken its own options from the URL. It blocks while the engine recovers.
     pub(crate) fn open(host: &Host, url: &EngineUrl, config: &Config) -> Result<Arc<Self>> {
         let durability = url.take_choice("durability", &DURABILITIES)?;
-        let engine = ferrokit_engines::open_parsed(host, url)?;
+        let url = match config.engine_memory_bytes {
+            Some(bytes) => ferrokit_engines::with_default_memory(host, url.clone(), bytes)?,
+            None => url.clone(),
+        };
+        let engine = ferrokit_engines::open_parsed(host, &url)?;
         let store = host.wait(Self::recognize(host, &engine, durability, config));
         store.map(Arc::new).inspect_err(|_| close_refused(host, &*engine))
     }

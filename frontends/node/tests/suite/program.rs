@@ -71,6 +71,21 @@ fn flags_count_for_more_than_variables_and_those_for_more_than_the_file() {
 }
 
 #[test]
+fn the_sizes_that_are_not_given_follow_the_budget_of_memory() {
+    let directory = Directory::new();
+    let node = directory.serve("--memory-budget 512MiB --metrics-addr 127.0.0.1:0");
+    let sizes = "536870912 engine=134217728 versions=67108864 buffers=67108864 raft_log=0";
+    assert_eq!(node.logged("memory, in bytes budget="), sizes);
+    assert!(node.http("/metrics").contains("engine_memory_limit_bytes 134217728\n"));
+    assert!(!String::from_utf8_lossy(&directory.read("log")).contains("lack of memory"));
+
+    let directory = Directory::new();
+    let node = directory.serve("--memory-budget 512MiB --engine lsm:data?memory=1GiB");
+    assert!(node.logged("memory, in bytes budget=").contains(" engine=1073741824 "));
+    node.logged("the node may be killed for lack of memory");
+}
+
+#[test]
 fn a_bad_configuration_is_refused_with_its_place() {
     let directory = Directory::new();
     let refused = |command: &mut std::process::Command, complaint: &str| {

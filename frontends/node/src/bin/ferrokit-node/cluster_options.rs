@@ -58,7 +58,7 @@ pub(crate) struct ClusterOptions {
     /// How long a small range is quiet before it merges [default: 60s]
     #[arg(long, value_name = "TIME")]
     merge_delay: Option<Time>,
-    /// The size of the Raft log, on the device and in memory [default: 128MiB]
+    /// The size of the Raft log, on the device and in memory [default: 1/8 of the budget, 16MiB to 128MiB]
     #[arg(long, value_name = "SIZE")]
     log_bytes: Option<Size>,
 }
@@ -70,7 +70,7 @@ fn role(name: &str) -> Result<Role, &'static str> {
 
 impl ClusterOptions {
     /// The library's configuration, without the secrets.
-    pub(crate) fn config(&self) -> Outcome<Option<ClusterConfig>> {
+    pub(crate) fn config(&self, default_log_bytes: u64) -> Outcome<Option<ClusterConfig>> {
         let mut config = ClusterConfig::default();
         config.peer_address.clone_from(&self.peer_address);
         config.client_address.clone_from(&self.client_address);
@@ -89,6 +89,9 @@ impl ClusterOptions {
             Some(address) => config.peer_listen = address,
             None if config == ClusterConfig::default() => return Ok(None),
             None => return Err("the options of a cluster need --peer-listen".into()),
+        }
+        if self.log_bytes.is_none() {
+            config.log_bytes = default_log_bytes;
         }
         Ok(Some(config))
     }

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod allocator;
+mod budget;
 mod cli;
 mod cluster_options;
 mod demo;

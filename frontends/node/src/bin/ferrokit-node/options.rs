@@ -8,6 +8,7 @@ use ferrokit_node::Config;
 use ferrokit_service::log::{Format, LevelFilter, Log};
 
 use crate::Outcome;
+use crate::budget::Budget;
 use crate::cluster_options::ClusterOptions;
 use crate::secrets::{Kind, Secret};
 use crate::units::{Size, Time};
@@ -20,6 +21,9 @@ pub(crate) struct Options {
     /// The engine, its directory and its options
     #[arg(long, value_name = "URL", default_value_t = Config::default().engine)]
     engine: String,
+    /// The memory that the default sizes follow [default: that of the control group or the machine]
+    #[arg(long, value_name = "SIZE")]
+    memory_budget: Option<Size>,
     /// Where clients connect, separated by commas. Only loopback works without tokens or TLS
     #[arg(long, value_name = "IP:PORT", action = ArgAction::Set, value_delimiter = ',')]
     #[arg(default_values_t = Config::default().listen)]
@@ -64,9 +68,9 @@ pub(crate) struct Options {
     #[arg(long, value_name = "SIZE")]
     #[arg(default_value_t = Size(Config::default().commit_retention_bytes as usize))]
     commit_retention_bytes: Size,
-    /// Memory for requests and answers in flight
-    #[arg(long, value_name = "SIZE", default_value_t = Size(Config::default().buffer_bytes))]
-    buffer_bytes: Size,
+    /// Memory for requests and answers in flight [default: 1/8 of the budget, 64MiB to 256MiB]
+    #[arg(long, value_name = "SIZE")]
+    buffer_bytes: Option<Size>,
     /// How long a transaction may take from its first read
     #[arg(long, value_name = "TIME", default_value_t = Time(Config::default().transaction_age))]
     transaction_age: Time,
@@ -125,9 +129,14 @@ impl Options {
         Ok(Log::start(self.logfile.as_deref().unwrap_or_default(), level, format)?)
     }
 
+    pub(crate) fn budget(&self) -> Budget {
+        Budget::new(self.memory_budget)
+    }
+
     /// The library's configuration.
     pub(crate) fn node_config(&self, secrets: &[Secret]) -> Outcome<Config> {
-        let mut config = Config::default();
+        let budget = self.budget();
+        let mut config = budget.config();
         config.engine.clone_from(&self.engine);
         config.listen.clone_from(&self.listen);
         config.threads = self.threads;
@@ -137,10 +146,10 @@ impl Options {
         config.max_commit_streams = self.max_commit_streams;
         config.commit_retention = self.commit_retention.0;
         config.commit_retention_bytes = self.commit_retention_bytes.0 as u64;
-        config.buffer_bytes = self.buffer_bytes.0;
+        config.buffer_bytes = self.buffer_bytes.map_or(config.buffer_bytes, |it| it.0);
         config.transaction_age = self.transaction_age.0;
         config.stall_timeout = self.stall_timeout.0;
-        config.cluster = self.cluster.config()?;
+        config.cluster = self.cluster.config(budget.log_bytes())?;
         for secret in secrets {
             let applied = secret.apply(&secret.texts, &mut config);
             applied.map_err(|why| format!("{}: {why}", secret.name()))?;

@@ -23,6 +23,7 @@ pub(crate) fn run(options: &Options) -> Outcome {
     let config = options.node_config(&secrets)?;
     let log = options.start_log()?;
     tracing::debug!(?config, "starting");
+    options.budget().report(&config);
     // They are no error: Kubernetes sets such variables for a service named ferrokit-node.
     let unknown = sources::unknown_variables();
     if !unknown.is_empty() {
