@@ -56,7 +56,7 @@ fn run(mut arguments: Arguments, mut modules: Vec<Module>) -> Result<ExitCode> {
     }
     let config = arguments.configure()?;
     let host = Host::system(config.settings.io_backend())?;
-    let whole = open_read_only(&host, &config.settings.engine.to_text())?;
+    let whole = open_read_only(&host, config.settings.engine_to_read(&host)?)?;
     let engine = Arc::clone(whole.engine());
     let mut store = host.wait(store_of_tenant(whole, tenant.as_deref()))?;
     if options.keeps_module_values {
@@ -150,14 +150,12 @@ fn take_options(arguments: &mut Arguments) -> Result<SaveOptions> {
     })
 }
 
-pub(crate) fn open_read_only(host: &Host, url: &str) -> Result<Store> {
-    let url = match EngineUrl::parse(url)?.take_bool("read_only")? {
-        Some(true) => url.to_owned(),
-        Some(false) => return Err(Error::invalid(TOOL.name, "the URL has read_only=false")),
-        None if url.contains('?') => format!("{url}&read_only=true"),
-        None => format!("{url}?read_only=true"),
-    };
-    let engine = ferrokit_engines::open(host, &url).map_err(|error| match error.kind() {
+pub(crate) fn open_read_only(host: &Host, url: EngineUrl) -> Result<Store> {
+    if url.take_bool("read_only")? == Some(false) {
+        return Err(Error::invalid(TOOL.name, "the URL has read_only=false"));
+    }
+    let url = url.with_option("read_only", true);
+    let engine = ferrokit_engines::open_parsed(host, &url).map_err(|error| match error.kind() {
         ErrorKind::Locked => {
             let advice = "stop the server, or let it SAVE and name the checkpoint with --engine";
             Error::new(ErrorKind::Locked, TOOL.name, advice).with_source(error)

@@ -66,12 +66,14 @@ ferrokit_server_core::parameters! {
     "search-cursor-max-idle" Change::Applied(Subsystem::Modules), search_cursor_max_idle: Number = Number::new(300_000, 1, EVER);
     /// The version of Redis in whose layout FT.PROFILE answers. Clients from before Redis 8 need 7.
     "search-profile-layout" [SetByTenants] Change::Applied(Subsystem::Modules), search_profile_layout: Number = Number::new(7, 7, 8);
-    /// The memory of all search indexes. What does not fit lies in mapped files.
-    "search-max-memory" Change::Applied(Subsystem::Modules), search_max_memory: Memory = Memory::new(1 << 30, 1 << 20, u64::MAX);
+    /// The memory of all search indexes, by default 1/8 of memory-budget. What does not fit lies in mapped files.
+    "search-max-memory" Change::Applied(Subsystem::Modules), search_max_memory: Memory =
+        Memory::new(1 << 30, 1 << 20, u64::MAX).or_part_of_budget(8);
     /// The embedders that vector fields may name, each as `NAME=openai:URL?model=MODEL` or `NAME=local:DIRECTORY`.
     "search-embedders" Change::AtStartOfModules, search_embedders: List<Embedders> = List::new(Default::default());
-    /// The memory that caches the graphs of vector sets.
-    "vset-max-memory" Change::Applied(Subsystem::Modules), vset_max_memory: Memory = Memory::new(1 << 30, 1 << 20, u64::MAX);
+    /// The memory that caches the graphs of vector sets, by default 1/16 of memory-budget.
+    "vset-max-memory" Change::Applied(Subsystem::Modules), vset_max_memory: Memory =
+        Memory::new(1 << 30, 1 << 20, u64::MAX).or_part_of_budget(16);
     /// Milliseconds after which a graph query fails, unless it has a TIMEOUT of its own; 0: never.
     "graph-timeout-default" [SetByTenants] Change::Applied(Subsystem::Modules), graph_timeout_default: Number = Number::new(300_000, 0, INT);
     /// The longest time of a graph query, whatever its TIMEOUT; 0: no limit.

@@ -33,6 +33,7 @@ mod key_specs;
 mod lifecycle;
 mod linearizability;
 mod loading;
+mod memory_budget;
 mod module_waits;
 mod modules;
 mod monitoring;

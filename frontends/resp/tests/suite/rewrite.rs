@@ -47,6 +47,18 @@ fn set(client: &mut Client, words: &[&str]) {
 }
 
 #[test]
+fn a_share_of_the_memory_is_written_only_if_it_was_given() {
+    let file = Rewriting::new("redis.conf", "port 0\nengine memory:\nmemory-budget 1gb\n");
+    let server = file.start();
+    let mut client = server.client();
+    set(&mut client, &["vset-max-memory", "1gb"]);
+    client.check("CONFIG REWRITE", OK);
+    let text = file.text();
+    assert!(text.contains("\nvset-max-memory 1073741824\n"), "{text}");
+    assert!(!text.contains("search-max-memory"), "{text}");
+}
+
+#[test]
 fn redis_conf_keeps_its_comments_and_gets_the_values() {
     let file = Rewriting::new(
         "redis.conf",

@@ -80,11 +80,9 @@ impl<'p> Frozen<'p> {
 
     fn take_and_open(&self, host: &Host) -> Result<Store> {
         self.take()?;
-        let url = self.persistence.settings.engine_url();
-        let engine = url.split(':').next().unwrap_or_default();
-        let options = url.split_once('?').map(|(_, it)| format!("&{it}")).unwrap_or_default();
-        let url = format!("{engine}:?read_only=true{options}");
-        Ok(Store::without_accesses(ferrokit_engines::open_at(host, &url, &self.path)?, &host.env))
+        let url = self.persistence.settings.copy_to_open(host, &self.path)?;
+        let engine = ferrokit_engines::open_parsed(host, &url.with_option("read_only", true))?;
+        Ok(Store::without_accesses(engine, &host.env))
     }
 
     /// An empty file, whose name is removed with the checkpoint.

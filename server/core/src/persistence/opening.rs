@@ -78,9 +78,8 @@ impl Persistence {
         prepare: impl FnOnce(&Store) -> Result<()>,
     ) -> Result<()> {
         let fs = self.host.fs.as_ref();
-        let url = self.settings.engine.to_text();
         // The last checkpoint may be the very directory to open.
-        let directory = directory_of(&url);
+        let directory = directory_of(&self.settings.engine_url());
         let paths = CheckpointName::new(&self.settings).paths(fs);
         if !Path::new(paths.path()).ends_with(self.settings.dbfilename.to_text()) {
             let path = paths.path();
@@ -96,7 +95,9 @@ impl Persistence {
         // the replicas of a primary.
         let clock = Arc::new(StoppableClock::stopped(Arc::clone(&self.host.env.clock)));
         let env = Env { clock: Arc::clone(&clock) as _, ..self.host.env.clone() };
-        let open = || ferrokit_engines::open(&Host { env: env.clone(), ..self.host.clone() }, &url);
+        let host = Host { env, ..self.host.clone() };
+        let url = self.settings.engine_to_open(&host)?;
+        let open = || ferrokit_engines::open_parsed(&host, &url);
         // Until `prepare` has taken what replicas and the archive still need.
         let (opened, held_logs) = holding_logs(open);
         let (mut engine, _held_logs) = match opened {

@@ -89,6 +89,7 @@ impl Server {
         resolve_max_clients(config)?;
         settings.resolve("port", &listening.port().to_string())?;
         settings.resolve("io-threads", &workers.to_string())?;
+        settings.divide_budget(host)?;
         let opening = Opening { wrap, setups: take_setups(&mut modules) };
         let mut assembly = Assembly {
             is_listening: true,

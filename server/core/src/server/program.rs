@@ -18,6 +18,7 @@ use crate::commands::seams::Program;
 use crate::configuration::cli::{self, Invocation};
 use crate::configuration::config::Config;
 use crate::configuration::logs::Logs;
+use crate::configuration::settings::rows;
 use crate::configuration::start_up;
 
 /// The log says that the engine is being opened if that takes longer than this.
@@ -86,7 +87,9 @@ pub fn configure(line: &cli::CommandLine, input: &[u8]) -> Result<Config> {
     // A variable that is not UTF-8 is no parameter.
     let variables = std::env::vars_os()
         .filter_map(|(name, it)| Some((name.into_string().ok()?, it.into_string().ok()?)));
-    start_up::configure_with(line, input, variables)
+    let config = start_up::configure_with(line, input, variables)?;
+    config.settings.take_memory_of_process()?;
+    Ok(config)
 }
 
 fn serve(program: &dyn Program, line: &cli::CommandLine, modules: Vec<Module>) -> Result<()> {
@@ -113,6 +116,7 @@ fn serve(program: &dyn Program, line: &cli::CommandLine, modules: Vec<Module>) -
         supervisor.stopping();
         return server.shutdown();
     }
+    log_memory(&server);
     // Scripts wait for this line and take the port from it: the manual promises its beginning.
     tracing::info!(
         target: "ferrokit_server",
@@ -140,6 +144,19 @@ fn serve(program: &dyn Program, line: &cli::CommandLine, modules: Vec<Module>) -
     server.shutdown()?;
     tracing::info!("stopped");
     Ok(())
+}
+
+fn log_memory(server: &Server) {
+    let services = server.services();
+    let Some(budget) = services.settings.budget_bytes() else { return };
+    let engine = services.persistence.engine().stats().get("memory_limit_bytes");
+    let shares = rows().filter_map(|row| {
+        let bytes = (row.value)(&services.settings).as_share_of_budget()?.get();
+        Some(format!(" {}={bytes}", row.name))
+    });
+    let engine = engine.map(|bytes| format!(" engine={bytes}"));
+    let sizes: String = engine.into_iter().chain(shares).collect();
+    tracing::info!("memory, in bytes budget={budget}{sizes}");
 }
 
 /// Waits until the engine is open. Returns the reason if the wait ended early. Until then a signal

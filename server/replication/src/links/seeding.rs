@@ -161,10 +161,8 @@ impl Seed<'_> {
         let settings = &self.services.settings;
         let clock = Arc::new(StoppableClock::stopped(Arc::clone(&host.env.clock)));
         let stopped = Host { env: Env { clock, ..host.env.clone() }, ..host.clone() };
-        let url = settings.engine_url();
-        let options = url.find('?').map_or("", |start| &url[start..]);
-        let url = format!("{}:{options}", url.split(':').next().unwrap_or_default());
-        let engine = ferrokit_engines::open_at(&stopped, &url, &self.staging)?;
+        let url = settings.copy_to_open(host, &self.staging)?;
+        let engine = ferrokit_engines::open_parsed(&stopped, &url)?;
         let store = Store::without_accesses(engine, &host.env);
         let recorded = host.wait(self.write_records(&store, of, history));
         let closed = host.wait(store.engine().close());

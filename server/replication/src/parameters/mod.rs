@@ -2,12 +2,25 @@
 
 pub mod redis_features;
 
+use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::configuration::settings::list::List;
 use ferrokit_server_core::configuration::settings::primary::ReplicaOf;
 use ferrokit_server_core::configuration::settings::table::{EVER, INT};
 use ferrokit_server_core::configuration::settings::value::{Choice, Memory, Number, Switch, Text};
 
 use self::redis_features::RedisFeatures;
+
+/// Unless `repl-backlog-size` is given, the commands for Redis take at most this part of `memory-budget`.
+const BACKLOG_PARTS: u64 = 16;
+
+/// The backlog of replicas that run Redis or Valkey, which lies in memory.
+pub(crate) fn memory_backlog_bytes(settings: &Settings) -> u64 {
+    let size = &settings.replication().repl_backlog_size;
+    match settings.budget_bytes() {
+        Some(budget) if !size.is_given() => size.get().min(budget / BACKLOG_PARTS),
+        _ => size.get(),
+    }
+}
 
 ferrokit_server_core::parameters! {
     ReplicationSettings::replication;
@@ -54,5 +67,20 @@ ferrokit_server_core::alternatives! {
         Auto = "auto",
         Yes = "yes",
         No = "no",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_backlog_in_memory_follows_a_small_budget_unless_it_is_given() {
+        let settings = Settings::default();
+        assert_eq!(memory_backlog_bytes(&settings), 256 << 20);
+        settings.set("memory-budget", "512mb").unwrap();
+        assert_eq!(memory_backlog_bytes(&settings), 32 << 20);
+        settings.set("repl-backlog-size", "256mb").unwrap();
+        assert_eq!(memory_backlog_bytes(&settings), 256 << 20);
     }
 }

@@ -202,7 +202,8 @@ impl<'u> Unpacker<'u> {
 
     /// A checkpoint, or the store of a stopped server. It is read in place.
     pub(crate) fn store(&self, url: &str) -> Result<Source> {
-        let store = self.with_types(open_read_only(self.host, url)?);
+        let parsed = ferrokit_engines::parse_url(self.host, url)?;
+        let store = self.with_types(open_read_only(self.host, parsed)?);
         self.host.wait(check_whole(&store))?;
         self.host.wait(describe(url, store, UnixMillis(0)))
     }

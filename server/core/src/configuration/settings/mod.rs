@@ -16,6 +16,7 @@
 //! | [`unsupported`] | parameters of Redis that have no meaning here |
 //! | `stand_ins` | values and modules of Redis that a start takes with a warning |
 //! | `tenants` | the parameters that a tenant may see and set |
+//! | `budget` | the defaults that follow `memory-budget` |
 //! | [`change`] | how a value takes effect in a running server |
 //! | [`load`], [`rewrite`] | reading configuration, CONFIG REWRITE |
 //! | [`includes`], [`words`] | the formats of configuration files |
@@ -23,6 +24,7 @@
 //!
 //! Lock order: the lock of the settings, then whatever [`Change::Applied`] takes.
 
+mod budget;
 pub mod change;
 pub mod choices;
 mod includes;

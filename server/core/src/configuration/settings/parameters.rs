@@ -90,6 +90,8 @@ super::table::parameter_table! {
 
     /// The engine, as a URL; --engines lists them.
     "engine" Change::AtStart, engine: Text = Text::utf8("hybridlog:./ferrokit-data", "URL");
+    /// The memory that the default sizes of the engine and of indexes follow; 0: that of the control group or the machine.
+    "memory-budget" Change::AtStart, memory_budget: Memory = Memory::new(0, 0, EVER as u64);
     /// How files are reached.
     "io" Change::AtStart, io: Choice<Io> = Choice::new(0);
     /// Worker threads; 0: one per core.

@@ -11,7 +11,7 @@ use ferrokit_storage::atomic_file::{read_file, rewrite_file, split};
 use toml_edit::{Array, DocumentMut, Item, Table, Value};
 
 use super::load::{FILE_BYTES_MAX, is_toml};
-use super::value::{Hint, ParameterValue};
+use super::value::{Hint, Memory, ParameterValue};
 use super::words::{of_value, push_quoted, split_line};
 use super::{Row, Settings, row, rows, user_lines};
 
@@ -64,7 +64,10 @@ fn values(
     let defaults = Settings::default();
     rows().filter(|row| !(row.value)(settings).is_constant()).map(move |row| {
         let value = settings.configured(row);
-        let is_wanted = added == Added::All && settings.replaced_value(row).is_none();
+        // Without its line, such a size would follow the budget at the next start.
+        let share = (row.value)(settings).as_share_of_budget();
+        let is_fixed = share.is_some_and(Memory::is_given);
+        let is_wanted = (added == Added::All || is_fixed) && settings.replaced_value(row).is_none();
         let is_added = is_wanted || value != defaults.show(row);
         (row, value, is_added)
     })

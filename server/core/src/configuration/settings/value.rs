@@ -39,6 +39,8 @@ pub trait ParameterValue: Send + Sync {
     fn hint(&self) -> Hint;
     /// Whether there is only one value.
     fn is_constant(&self) -> bool;
+    /// The value, if its default is a share of `memory-budget`.
+    fn as_share_of_budget(&self) -> Option<&Memory>;
 }
 
 /// Implemented by each type of value; [`ParameterValue`] follows from it.
@@ -50,6 +52,10 @@ pub trait TypedValue: Send + Sync {
     fn store(&self, value: Self::Value);
     fn text(&self) -> Vec<u8>;
     fn value_hint(&self) -> Hint;
+
+    fn share_of_budget(&self) -> Option<&Memory> {
+        None
+    }
 }
 
 impl<T: TypedValue> ParameterValue for T {
@@ -75,6 +81,10 @@ impl<T: TypedValue> ParameterValue for T {
 
     fn is_constant(&self) -> bool {
         T::IS_CONSTANT
+    }
+
+    fn as_share_of_budget(&self) -> Option<&Memory> {
+        self.share_of_budget()
     }
 }
 
@@ -214,11 +224,30 @@ pub struct Memory {
     value: AtomicU64,
     min: u64,
     max: u64,
+    is_given: AtomicBool,
+    /// The default is one part in so many of `memory-budget`; 0 if it is fixed.
+    budget_parts: u64,
 }
 
 impl Memory {
     pub const fn new(value: u64, min: u64, max: u64) -> Self {
-        Self { value: AtomicU64::new(value), min, max }
+        let is_given = AtomicBool::new(false);
+        Self { value: AtomicU64::new(value), min, max, is_given, budget_parts: 0 }
+    }
+
+    /// In a server with a budget, the default is one part in so many of that.
+    #[must_use]
+    pub const fn or_part_of_budget(self, budget_parts: u64) -> Self {
+        Self { budget_parts, ..self }
+    }
+
+    /// Whether a value was set, even if it equals the default.
+    pub fn is_given(&self) -> bool {
+        self.is_given.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn share_of(&self, budget: u64) -> u64 {
+        (budget / self.budget_parts).clamp(self.min, self.max)
     }
 
     #[inline]
@@ -237,6 +266,7 @@ impl TypedValue for Memory {
 
     fn store(&self, value: u64) {
         self.value.store(value, Ordering::Relaxed);
+        self.is_given.store(true, Ordering::Relaxed);
     }
 
     fn text(&self) -> Vec<u8> {
@@ -245,6 +275,10 @@ impl TypedValue for Memory {
 
     fn value_hint(&self) -> Hint {
         Hint::Name("BYTES")
+    }
+
+    fn share_of_budget(&self) -> Option<&Memory> {
+        (self.budget_parts != 0).then_some(self)
     }
 }
 

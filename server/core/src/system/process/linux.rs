@@ -21,10 +21,7 @@ impl ProcessMemory {
 
 /// Memory of the machine; 0 if the system does not tell.
 pub(crate) fn system_memory_bytes() -> u64 {
-    let info = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let line = info.lines().find_map(|line| line.strip_prefix("MemTotal:"));
-    let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
-    kib.unwrap_or(0).saturating_mul(1024)
+    ferrokit_service::memory::machine_bytes().unwrap_or(0)
 }
 
 /// Ticks per second of the times in `/proc`: part of Linux' interface.

@@ -11,7 +11,7 @@ use ferrokit_storage::atomic_file::join;
 
 use crate::links::ReplicationServices;
 use crate::links::fault::{Fault, Result};
-use crate::parameters::ReplicationSettings;
+use crate::parameters::memory_backlog_bytes;
 use crate::state::command_streams::Reader;
 
 /// A file of the spool is freed when all of it was sent.
@@ -82,8 +82,7 @@ impl<'s> Queue<'s> {
     /// Moves the commands to the spool that are older than `repl-backlog-size`.
     pub(super) fn spool_old(&mut self) -> Result<()> {
         let unread = self.reader.unread_bytes().map_err(Fault::passing)?;
-        let old =
-            unread.saturating_sub(self.services.settings.replication().repl_backlog_size.get());
+        let old = unread.saturating_sub(memory_backlog_bytes(&self.services.settings));
         let mut bytes = Vec::new();
         for _ in 0..old / MOVED_BYTES as u64 {
             bytes.clear();

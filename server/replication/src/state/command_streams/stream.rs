@@ -19,7 +19,7 @@ use super::backlog::Backlog;
 use super::edition::Edition;
 use super::encoding::{Commit, GETACK, PING};
 use super::refusal::SyncRefusal;
-use crate::parameters::ReplicationSettings;
+use crate::parameters::{ReplicationSettings, memory_backlog_bytes};
 use crate::state::records::{Id, Progress, RedisPosition};
 
 /// A place between two commands.
@@ -248,8 +248,7 @@ impl CommandStream {
 
     /// Keeps `repl-backlog-size`. A reader that lags may hold on to more, up to its output limit.
     fn trim(&self, open: &mut Open) {
-        let wanted_from =
-            open.backlog.end().saturating_sub(self.settings.replication().repl_backlog_size.get());
+        let wanted_from = open.backlog.end().saturating_sub(memory_backlog_bytes(&self.settings));
         let held_from = match self.settings.client_output_buffer_limit.hard_bytes(Class::Replica) {
             0 => 0,
             bytes => wanted_from.saturating_sub(bytes as u64),

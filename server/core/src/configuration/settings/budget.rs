@@ -1,0 +1,91 @@
+//! Divides `memory-budget` among the engine and the parameters that limit memory.
+//!
+//! Only defaults follow the budget. A size that was given stays as it is.
+
+use ferrokit_engine::{EngineUrl, Result};
+use ferrokit_service::memory::MemoryLimit;
+use ferrokit_storage::Host;
+
+use super::{Settings, rows};
+
+/// The engine gets one part in so many.
+const ENGINE_PARTS: u64 = 2;
+/// A tool may run beside a server, within the same limit.
+const TOOL_PARTS: u64 = 16;
+
+impl Settings {
+    /// `None` for a server within another program, unless that has set a budget.
+    pub fn budget_bytes(&self) -> Option<u64> {
+        Some(self.memory_budget.get()).filter(|bytes| *bytes != 0)
+    }
+
+    /// Makes all memory of the process the budget, unless one was given. A program that is only a
+    /// server calls this.
+    pub(crate) fn take_memory_of_process(&self) -> Result<()> {
+        let Some(MemoryLimit { bytes, origin, .. }) = MemoryLimit::of_process() else {
+            return Ok(());
+        };
+        match self.budget_bytes() {
+            None => self.resolve("memory-budget", &bytes.to_string())?,
+            Some(budget) if budget > bytes => {
+                let limit = bytes;
+                tracing::warn!(budget, limit, "memory-budget is more than {origin} allows");
+            }
+            Some(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Gives each parameter its share, and warns if the sizes that were given do not fit.
+    pub(crate) fn divide_budget(&self, host: &Host) -> Result<()> {
+        let Some(budget) = self.budget_bytes() else { return Ok(()) };
+        let mut needed = ferrokit_engines::memory_of(&self.engine_to_open(host)?)?.unwrap_or(0);
+        let mut sizes = vec!["the engine's memory"];
+        for row in rows() {
+            let Some(value) = (row.value)(self).as_share_of_budget() else { continue };
+            if value.is_given() {
+                needed = needed.saturating_add(value.get());
+                sizes.push(row.name);
+            } else {
+                self.resolve(row.name, &value.share_of(budget).to_string())?;
+            }
+        }
+        if needed > budget {
+            let sizes = sizes.join(", ");
+            tracing::warn!(sizes, needed, budget, "the server may be killed for lack of memory");
+        }
+        Ok(())
+    }
+
+    /// The URL of the engine, with its share of the budget.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for an invalid URL.
+    pub fn engine_to_open(&self, host: &Host) -> Result<EngineUrl> {
+        self.engine_with_part(host, ENGINE_PARTS)
+    }
+
+    /// The URL of the engine for a tool that reads the store once.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for an invalid URL.
+    pub fn engine_to_read(&self, host: &Host) -> Result<EngineUrl> {
+        self.engine_with_part(host, TOOL_PARTS)
+    }
+
+    fn engine_with_part(&self, host: &Host, parts: u64) -> Result<EngineUrl> {
+        let url = ferrokit_engines::parse_url(host, &self.engine_url())?;
+        match self.budget_bytes() {
+            Some(budget) => ferrokit_engines::with_default_memory(host, url, budget / parts),
+            None => Ok(url),
+        }
+    }
+
+    /// The URL of a copy of the store in `directory`, which is opened beside the engine.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for an invalid URL.
+    pub fn copy_to_open(&self, host: &Host, directory: &str) -> Result<EngineUrl> {
+        ferrokit_engines::url_of_copy(host, self.engine_to_open(host)?, directory)
+    }
+}
