@@ -76,6 +76,7 @@ fn the_sizes_that_are_not_given_follow_the_budget_of_memory() {
     let node = directory.serve("--memory-budget 512MiB --metrics-addr 127.0.0.1:0");
     let sizes = "536870912 engine=134217728 versions=67108864 buffers=67108864 raft_log=0";
     assert_eq!(node.logged("memory, in bytes budget="), sizes);
+    node.logged("ready to accept connections");
     assert!(node.http("/metrics").contains("engine_memory_limit_bytes 134217728\n"));
     assert!(!String::from_utf8_lossy(&directory.read("log")).contains("lack of memory"));
 
