@@ -8,6 +8,7 @@
 #![deny(unsafe_code)]
 
 mod bundled;
+pub mod cli;
 mod parameters;
 #[cfg(test)]
 mod reference;
@@ -17,7 +18,7 @@ pub use ferrokit_module as module;
 pub use ferrokit_protocol as resp;
 pub use ferrokit_server_core::configuration::config::{AppendFsync, Config, Limits};
 pub use ferrokit_server_core::configuration::settings::Settings;
-pub use ferrokit_server_core::configuration::{cli, config, logs, start_up};
+pub use ferrokit_server_core::configuration::{config, logs, start_up};
 pub use ferrokit_server_core::use_mimalloc;
 #[doc(hidden)]
 pub use ferrokit_server_core::use_mimalloc_before_main;

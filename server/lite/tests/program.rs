@@ -96,3 +96,15 @@ fn a_store_with_tenants_is_refused() {
     let refusal = Process::start(directory.path(), &["--engine", "lsm:data"]).refusal();
     assert!(refusal.contains(&format!("a store with tenants {ADVICE}")), "{refusal}");
 }
+
+#[test]
+fn the_help_lists_only_the_parameters_that_it_takes() {
+    let program = env!("CARGO_BIN_EXE_ferrokit-server-lite");
+    let output = Command::new(program).arg("--help").output().unwrap();
+    assert!(output.status.success());
+    let help = String::from_utf8(output.stdout).unwrap();
+    for part in ["--port <", "[default: 6379] [env: FERROKIT_PORT]", "--slaveof", "allkeys-lru|"] {
+        assert!(help.contains(part), "{part} is missing from {help}");
+    }
+    assert!(!help.contains("--cluster-enabled"), "{help}");
+}

@@ -42,6 +42,7 @@ impl Program for AllFeatures {
     }
 
     fn install(&self, assembly: &mut Assembly) -> Result<()> {
+        ferrokit_server_collections::install(assembly);
         let prefixes = ferrokit_server_federation::install(assembly)?;
         let replication = ferrokit_server_replication::install(assembly);
         let gate = ferrokit_server_cluster::gate(assembly);
@@ -73,6 +74,16 @@ mod tests {
     use ferrokit_server_core::commands::tenancy::Scope;
 
     use super::*;
+
+    #[test]
+    fn each_command_is_found_by_its_name_and_its_number() {
+        let registry = registry(Vec::new());
+        for entry in registry.entries() {
+            let found = registry.by_full_name(entry.name.to_ascii_uppercase().as_bytes());
+            assert_eq!(found.map(|it| it.name), Some(entry.name));
+            assert_eq!(registry.by_number(entry.number).name, entry.name);
+        }
+    }
 
     #[test]
     fn each_command_declares_what_it_is_to_a_tenant() {

@@ -46,7 +46,12 @@ fn a_room_uses_only_earlier_ones() {
 /// On a worker that waits in its ring, tokio's function would keep the other clients waiting.
 #[test]
 fn long_jobs_pause_by_next_round() {
-    let names = CRATES.iter().map(|(name, _)| *name).chain(["tools", "lite", "../frontends/resp"]);
+    let names = CRATES.iter().map(|(name, _)| *name).chain([
+        "collections",
+        "tools",
+        "lite",
+        "../frontends/resp",
+    ]);
     let users = names.flat_map(|name| rooms::files_with(directory(name), "yield_now"));
     assert_eq!(Vec::from_iter(users), [Path::new("system/rounds.rs")]);
 }
@@ -55,7 +60,8 @@ fn long_jobs_pause_by_next_round() {
 #[test]
 fn all_background_work_runs_in_the_pool() {
     let users = |word| {
-        Vec::from_iter(CRATES.iter().flat_map(|(name, _)| rooms::files_with(directory(name), word)))
+        let names = CRATES.iter().map(|(name, _)| *name).chain(["collections"]);
+        Vec::from_iter(names.flat_map(|name| rooms::files_with(directory(name), word)))
     };
     let spawners =
         ["scripts/wasm/present.rs", "server/mod.rs", "system/pool/mod.rs", "workers/mod.rs"];

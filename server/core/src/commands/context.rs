@@ -83,7 +83,7 @@ impl Origin {
         matches!(self, Self::Exec | Self::Script(_))
     }
 
-    pub(super) fn is_script(self) -> bool {
+    pub fn is_script(self) -> bool {
         matches!(self, Self::Script(_))
     }
 }

@@ -10,7 +10,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `builtin` | the server's own commands, each declared beside its handler |
+//! | `builtin` | the commands of the core, each declared beside its handler |
 //! | `registry`, `entry`, `declaring` | all commands by name; one of them; how a file declares its own |
 //! | `dispatch`, `run`, `sharing` | how the workers hand over requests |
 //! | `context`, `services`, `scratch`, `replying` | what a handler gets, and how it writes maps |

@@ -42,7 +42,7 @@ pub(super) fn check(
 }
 
 /// Whether the session may run the request, and read any key with it.
-pub(super) fn may_read_any_key(session: &Session, entry: &CommandEntry, args: Command<'_>) -> bool {
+pub fn may_read_any_key(session: &Session, entry: &CommandEntry, args: Command<'_>) -> bool {
     may_also(session, entry, args, |selector| selector.allows_every_key(KeyUse::READ))
 }
 

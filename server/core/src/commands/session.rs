@@ -105,7 +105,7 @@ pub struct Session {
     /// Set if the current command is answered later.
     pub blocked: Option<Box<Blocked>>,
     /// Set with `blocked`, if the command may succeed after this time although no key is written.
-    pub(crate) retries_after: Option<std::time::Duration>,
+    pub retries_after: Option<std::time::Duration>,
     /// Present from a script's first PUBLISH until its transaction ends.
     pub(super) outbox: Option<Box<Outbox>>,
     /// Present from the first change of the libraries in EXEC until its commit.

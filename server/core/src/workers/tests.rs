@@ -319,7 +319,7 @@ fn a_pipeline_outlasts_its_turn_only_briefly_and_for_its_last_requests() {
         let rig = Rig::new(&[("engine", "hybridlog:?memory=16MiB&page=64KiB")]);
         let [busy, other] = [rig.client(1), rig.client(1)];
         rig.clock.tick_micros.store(micros_each, Ordering::Relaxed);
-        let mut pipeline = "*2\r\n$7\r\nHGETALL\r\n$1\r\nh\r\n".repeat(reads);
+        let mut pipeline = "*2\r\n$8\r\nBITCOUNT\r\n$1\r\nh\r\n".repeat(reads);
         pipeline += "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
         send(&busy, &pipeline);
         rig.check(&other, "GET k\r\n", seen);

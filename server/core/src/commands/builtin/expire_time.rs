@@ -6,7 +6,7 @@ use ferrokit_redis::Refusal;
 
 /// The unit of an expiry argument, and whether it is relative.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Unit {
+pub enum Unit {
     /// Seconds from now (EX).
     Seconds,
     /// Milliseconds from now (PX).
@@ -19,7 +19,7 @@ pub(super) enum Unit {
 
 impl Unit {
     /// The unit that an option of SET stands for.
-    pub(super) fn from_option(option: &[u8]) -> Option<Self> {
+    pub fn from_option(option: &[u8]) -> Option<Self> {
         match option.len() {
             2 if option.eq_ignore_ascii_case(b"ex") => Some(Self::Seconds),
             2 if option.eq_ignore_ascii_case(b"px") => Some(Self::Millis),
@@ -43,7 +43,7 @@ impl Unit {
 }
 
 /// The time in an option of SET or GETEX. It must be positive.
-pub(super) fn positive(
+pub fn positive(
     text: &[u8],
     unit: Unit,
     now: UnixMillis,
@@ -60,17 +60,12 @@ pub(super) fn positive(
 }
 
 /// The time in EXPIRE and similar commands. It may be in the past.
-pub(super) fn any(
-    number: i64,
-    unit: Unit,
-    now: UnixMillis,
-    command: &str,
-) -> Result<UnixMillis, Refusal> {
+pub fn any(number: i64, unit: Unit, now: UnixMillis, command: &str) -> Result<UnixMillis, Refusal> {
     let millis = unit.absolute(number, now).ok_or_else(|| invalid(command))?;
     Ok(UnixMillis(u64::try_from(millis).unwrap_or(0)))
 }
 
-pub(super) fn invalid(command: &str) -> Refusal {
+pub fn invalid(command: &str) -> Refusal {
     Refusal::Text(format!("ERR invalid expire time in '{command}' command").into())
 }
 

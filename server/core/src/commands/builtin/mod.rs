@@ -1,11 +1,10 @@
-//! The server's own commands, one file for each group.
+//! The server's own commands, one file for each group. Those on collections have a crate of their own.
 //!
 //! A file has the declarations of its commands in `declare`, and their handlers below. A new
 //! command touches nothing else.
 
 mod acl;
 pub mod arguments;
-mod arrays;
 mod bitmaps;
 mod bounded_counters;
 mod client;
@@ -15,10 +14,9 @@ pub mod connection;
 mod counters;
 mod databases;
 mod debug;
-mod expire_time;
+pub mod expire_time;
 mod expiry;
 mod functions;
-mod hashes;
 pub mod help;
 mod hot_keys;
 mod hyperloglog;
@@ -27,7 +25,6 @@ mod keys;
 mod keyspace;
 mod latency;
 mod lcs;
-mod lists;
 mod memory;
 mod migrate;
 mod modules;
@@ -40,11 +37,7 @@ mod saves;
 pub mod scan;
 mod scripting;
 mod server;
-mod sets;
 mod slow_log;
-mod sort;
-pub mod sorted_sets;
-mod streams;
 mod strings;
 mod transactions;
 pub mod waiting;
@@ -62,7 +55,6 @@ type Declare = fn(&mut Commands);
 /// Each file, with what its commands are to a tenant. With `None`, each command says that itself.
 const GROUPS: &[(Declare, Option<Scope>)] = &[
     (acl::declare, None),
-    (arrays::declare, Some(Scope::Tenant)),
     (bitmaps::declare, Some(Scope::Tenant)),
     (bounded_counters::declare, Some(Scope::Tenant)),
     (client::declare, None),
@@ -74,7 +66,6 @@ const GROUPS: &[(Declare, Option<Scope>)] = &[
     (debug::declare, Some(Scope::Tenant)),
     (expiry::declare, Some(Scope::Tenant)),
     (functions::declare, Some(Scope::Tenant)),
-    (hashes::declare, Some(Scope::Tenant)),
     (hot_keys::declare, Some(Scope::Tenant)),
     (hyperloglog::declare, Some(Scope::Tenant)),
     (info::declare, Some(Scope::Tenant)),
@@ -82,7 +73,6 @@ const GROUPS: &[(Declare, Option<Scope>)] = &[
     (keyspace::declare, Some(Scope::Tenant)),
     (latency::declare, Some(Scope::Tenant)),
     (lcs::declare, Some(Scope::Tenant)),
-    (lists::declare, Some(Scope::Tenant)),
     (memory::declare, None),
     (migrate::declare, Some(Scope::Server)),
     (modules::declare, None),
@@ -95,11 +85,7 @@ const GROUPS: &[(Declare, Option<Scope>)] = &[
     (scan::declare, Some(Scope::Tenant)),
     (scripting::declare, Some(Scope::Tenant)),
     (server::declare, Some(Scope::Tenant)),
-    (sets::declare, Some(Scope::Tenant)),
     (slow_log::declare, Some(Scope::Tenant)),
-    (sort::declare, Some(Scope::Tenant)),
-    (sorted_sets::declare, Some(Scope::Tenant)),
-    (streams::declare, Some(Scope::Tenant)),
     (strings::declare, Some(Scope::Tenant)),
     (transactions::declare, Some(Scope::Tenant)),
 ];

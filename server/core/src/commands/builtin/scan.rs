@@ -208,11 +208,11 @@ pub async fn list(
 }
 
 /// One step of HSCAN, SSCAN or ZSCAN.
-pub(super) struct ElementScan<'c> {
+pub struct ElementScan<'c> {
     pub cursor: u64,
     pub count: usize,
     /// `false` with NOVALUES or NOSCORES.
-    pub(super) has_values: bool,
+    pub has_values: bool,
     pattern: Option<&'c [u8]>,
     /// Where the reply begins, and how many strings it has.
     mark: usize,
@@ -220,7 +220,7 @@ pub(super) struct ElementScan<'c> {
 }
 
 impl<'c> ElementScan<'c> {
-    pub(crate) async fn parse(cx: &mut Context<'c>, kind: Type) -> Result<Self, Refusal> {
+    pub async fn parse(cx: &mut Context<'c>, kind: Type) -> Result<Self, Refusal> {
         let cursor = cursor_number(cx.args.at(2)).ok_or(INVALID_CURSOR)?;
         let options = match parse(cx.args, Scanned::Elements(kind)) {
             Ok(options) => options,
@@ -235,13 +235,13 @@ impl<'c> ElementScan<'c> {
     }
 
     /// Returns a function that tells whether a name matches the pattern.
-    pub(super) fn matcher(&self) -> impl Fn(&[u8]) -> bool + use<'c> {
+    pub fn matcher(&self) -> impl Fn(&[u8]) -> bool + use<'c> {
         let pattern = self.pattern;
         move |name| pattern.is_none_or(|pattern| glob::matches(pattern, name))
     }
 
     /// Adds an element to the reply, if its name matches the pattern.
-    pub(crate) fn write(&mut self, reply: &mut Reply, name: &[u8], value: Option<&[u8]>) {
+    pub fn write(&mut self, reply: &mut Reply, name: &[u8], value: Option<&[u8]>) {
         if self.matcher()(name) {
             for string in std::iter::once(name).chain(value) {
                 reply.bulk(string);
@@ -250,7 +250,7 @@ impl<'c> ElementScan<'c> {
         }
     }
 
-    pub(crate) fn finish(self, reply: &mut Reply, next: u64) {
+    pub fn finish(self, reply: &mut Reply, next: u64) {
         reply.insert(self.mark, |reply| {
             reply.array(2);
             reply.bulk(next.to_string().as_bytes());

@@ -13,10 +13,10 @@ use crate::commands::blocked::{Blocked, Retry};
 use crate::commands::context::{Context, Origin};
 
 /// How long a command waits. `None` is no limit.
-pub(super) type Timeout = Option<Duration>;
+pub type Timeout = Option<Duration>;
 
 /// Parses a timeout in seconds, which may have a fraction or be hexadecimal.
-pub(super) fn seconds(cx: &Context<'_>, index: usize) -> Result<Timeout, Refusal> {
+pub fn seconds(cx: &Context<'_>, index: usize) -> Result<Timeout, Refusal> {
     let seconds = std::str::from_utf8(cx.args.at(index)).ok().and_then(|it| it.parse::<f64>().ok());
     let seconds = seconds
         .filter(|it| !it.is_nan())
@@ -46,18 +46,18 @@ pub fn may_wait(cx: &Context<'_>) -> bool {
 }
 
 /// Whether the command has waited, and runs again.
-pub(super) fn is_retry(cx: &Context<'_>) -> bool {
+pub fn is_retry(cx: &Context<'_>) -> bool {
     matches!(cx.origin, Origin::Retry)
 }
 
 /// Whether a pop may be tried now. If not, what the keys hold is due to clients that came earlier.
-pub(super) fn may_try(cx: &Context<'_>, keys: &[&[u8]]) -> bool {
+pub fn may_try(cx: &Context<'_>, keys: &[&[u8]]) -> bool {
     !cx.db.has_earlier_waiters(keys) || is_retry(cx) || !may_wait(cx)
 }
 
 /// Makes the client wait for these keys, and then run `request`. The reply at the timeout is a null
 /// array, which comes at once if the command may not wait.
-pub(super) fn wait(
+pub fn wait(
     cx: &mut Context<'_>,
     keys: &[&[u8]],
     awaited: Awaited,
@@ -68,7 +68,7 @@ pub(super) fn wait(
 }
 
 /// Like [`wait`], with the waiter that `join` makes.
-pub(super) fn wait_as(
+pub fn wait_as(
     cx: &mut Context<'_>,
     join: impl FnOnce(&Db<'_>) -> Waiter,
     timeout: Timeout,
