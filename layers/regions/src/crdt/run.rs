@@ -66,8 +66,12 @@ impl Run {
                 is_changed = true;
             }
             Ordering::Equal if other.last.time > self.last.time => self.total = other.total.clone(),
-            Ordering::Equal if planted::is(Fault::RepeatsCount) => {
-                self.add(self.last, other.total.clone());
+            // The fault must only miscount. Beginning a removed run again can change its place in
+            // the cell, and totals that double stall the servers before anything is compared.
+            Ordering::Equal
+                if planted::is(Fault::RepeatsCount) && self.is_live() && self.total.is_exact() =>
+            {
+                self.add(self.last, Amount::integer(1));
                 is_changed = true;
             }
             Ordering::Equal => {}
