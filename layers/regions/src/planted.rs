@@ -4,7 +4,7 @@
 /// A mechanism that is broken.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Fault {
-    /// Increments that arrive again count again.
+    /// An integer counter grows by 1 when its increments arrive again.
     RepeatsCount,
     /// Metadata is dropped when its epoch ends, before all regions have the changes.
     SettlesEarly,

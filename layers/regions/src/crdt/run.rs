@@ -67,7 +67,7 @@ impl Run {
             }
             Ordering::Equal if other.last.time > self.last.time => self.total = other.total.clone(),
             // The fault must only miscount. Beginning a removed run again can change its place in
-            // the cell, and totals that double stall the servers before anything is compared.
+            // the cell, and the servers refuse such a cell before any value is compared.
             Ordering::Equal
                 if planted::is(Fault::RepeatsCount) && self.is_live() && self.total.is_exact() =>
             {
