@@ -2,11 +2,15 @@
 //! well-formed replies.
 #![no_main]
 
+use std::sync::LazyLock;
+
 use ferrokit_server::fuzzing::Commands;
 use libfuzzer_sys::fuzz_target;
 
 /// Commands of one input, at most.
 const COMMANDS_MAX: usize = 16;
+
+static NAMES: LazyLock<Vec<&str>> = LazyLock::new(Commands::names);
 
 /// What a byte above ASCII stands for.
 const WORDS: &[&str] = &[
@@ -180,10 +184,9 @@ fn skip_reply(bytes: &[u8]) -> &[u8] {
 }
 
 fuzz_target!(|bytes: &[u8]| {
-    let names = Commands::names();
     let mut commands = Commands::new().expect("a server");
     for line in bytes.split(|byte| *byte == b'\n').take(COMMANDS_MAX) {
-        let Some(words) = command(&names, line) else { continue };
+        let Some(words) = command(&NAMES, line) else { continue };
         let mut rest = commands.run(&request(&words));
         while !rest.is_empty() {
             rest = skip_reply(rest);

@@ -1,6 +1,10 @@
 //! [`Registry`]: all commands of a server. It is built at the start, and does not change.
 
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
 use ferrokit_module::{Arity, Configure, Declaration, Module, Report};
+use ferrokit_primitives::lock;
 use ferrokit_protocol::Command;
 
 use super::declaring::Commands;
@@ -161,8 +165,7 @@ fn entries_of(module: &mut Module, help: Immediate) -> Vec<CommandEntry> {
     for (container, _) in module.commands.iter().filter(|(_, handler)| handler.is_none()) {
         let name = format!("{}|help", container.name);
         if module.commands.iter().all(|(declaration, _)| declaration.name != name) {
-            // Names last as long as the program, and a program starts few servers.
-            let mut declaration = Declaration::new(name.leak(), Arity::Exactly(2));
+            let mut declaration = Declaration::new(interned(name), Arity::Exactly(2));
             declaration.group(container.group).summary("Lists the subcommands.");
             entries.push(CommandEntry::new(declaration, Handler::Immediate(help)));
         }
@@ -174,6 +177,15 @@ fn entries_of(module: &mut Module, help: Immediate) -> Vec<CommandEntry> {
     // A module reaches only the store of its caller.
     entries.iter_mut().for_each(|entry| entry.scope = Some(Scope::Tenant));
     entries
+}
+
+/// Returns a name that lasts as long as the program. All of its servers share one copy.
+fn interned(name: String) -> &'static str {
+    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    let mut names = lock(&NAMES);
+    let name = names.get(name.as_str()).copied().unwrap_or_else(|| name.leak());
+    names.insert(name);
+    name
 }
 
 /// Checks sorted entries, numbers them, and counts the subcommands of each.
@@ -283,6 +295,12 @@ mod tests {
             let lowered = super::to_lower_case(u128::from_ne_bytes([byte; 16]));
             assert_eq!(lowered.to_ne_bytes(), [byte.to_ascii_lowercase(); 16]);
         }
+    }
+
+    #[test]
+    fn a_further_server_leaks_no_name() {
+        let [first, second] = ["a|help"; 2].map(|name| super::interned(name.to_owned()));
+        assert!(std::ptr::eq(first, second));
     }
 
     #[test]
