@@ -298,6 +298,11 @@ impl HybridLogConfig {
         (self.memory_bytes / 64).max(MIN_OBJECT_CACHE_BYTES)
     }
 
+    /// Returns the size limit of the cold index's filter: a 16th of `memory`.
+    pub(crate) fn filter_bytes_max(&self) -> u64 {
+        self.memory_bytes / 16
+    }
+
     /// Returns the configured tiers.
     pub(crate) fn tiers(&self) -> &'static [Tier] {
         match (self.mapped_bytes > 0, !self.object.is_empty()) {

@@ -19,7 +19,7 @@ use ferrokit_storage::{Host, JobHandle, Progress};
 use crate::config::HybridLogConfig;
 use crate::store::upkeep::Upkeep;
 use crate::store::upkeep::migration::TierLimits;
-use crate::store::{BatchWrite, Intent, LongValuesSwept, Outcome, Store, decode_cursor};
+use crate::store::{BatchWrite, Intent, LongValuesSwept, Outcome, Store};
 
 /// A FASTER-style engine: a latch-free hash index over a record log that is updated in place.
 ///
@@ -167,6 +167,7 @@ impl HybridLogEngine {
     #[inline]
     fn report(&self, outcome: Result<Outcome>, options: &WriteOptions) -> Op<'_, Written> {
         self.wake_upkeep();
+        self.store.note_write();
         let Outcome { existed, ticket } = match outcome {
             Ok(outcome) => outcome,
             Err(error) => return Op::err(error),
@@ -264,11 +265,9 @@ impl HybridLogEngine {
         options: &ReadOptions,
         visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
     ) -> Op<'a, Swept> {
-        let cursor = self.check_read("sweep", keyspace, b"").and_then(|()| decode_cursor(cursor));
-        let cursor = match cursor {
-            Ok(cursor) => cursor,
-            Err(error) => return Op::err(error),
-        };
+        if let Err(error) = self.check_read("sweep", keyspace, b"") {
+            return Op::err(error);
+        }
         let completion = options.completion;
         let answer = move |swept: Swept| {
             self.completed(completion, swept.ticket, |ticket| Swept { ticket, ..swept })

@@ -28,7 +28,7 @@ const REVIEW_KEYS: u64 = 64;
 const MINORITY_PARTS: u64 = 4;
 
 /// Two hashes of a key, which no two keys share in practice. The order is that of a sweep.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ListedKey(pub(crate) [u64; 2]);
 
 /// How long lists may become. The limits follow from the configured memory.

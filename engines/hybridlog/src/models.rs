@@ -189,7 +189,7 @@ impl Chains for OneKey {
         LogicalAddress::NULL
     }
     fn node(&self, _: LogicalAddress) -> Node {
-        Node { hash_low: HASH.low(), previous: LogicalAddress::NULL, is_dead: false }
+        Node { hash: HASH, previous: LogicalAddress::NULL, is_dead: false }
     }
 }
 

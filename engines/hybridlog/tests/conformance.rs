@@ -127,6 +127,29 @@ impl EngineFactory for TinyOnDisk {
     }
 }
 
+/// Tiny, with an index for fifty keys: the cold index is merged all the time.
+struct TinyIndex;
+
+impl EngineFactory for TinyIndex {
+    fn name(&self) -> &'static str {
+        "hybridlog_cold_index"
+    }
+
+    fn open(&self, host: &Host, directory: &str, _options: &Options) -> Result<Arc<dyn KvEngine>> {
+        let memory_bytes = 24 * TINY_PAGE;
+        let config = HybridLogConfig { memory_bytes, index_bytes_max: 512, ..tiny(directory) };
+        Ok(HybridLogEngine::open(host, config)?)
+    }
+
+    fn durable(&self) -> bool {
+        true
+    }
+
+    fn expires_by_system_clock(&self) -> bool {
+        true
+    }
+}
+
 fn tiered(directory: &str) -> HybridLogConfig {
     HybridLogConfig {
         segment_bytes: 2 * TINY_PAGE,
@@ -193,6 +216,7 @@ fn main() -> ExitCode {
         Suite::new("hybridlog_tiny_view", PartitionFactory(TinyOnDisk))
             .groups(PARTITION_VIEW_GROUPS),
         Suite::new("hybridlog_tiers", TinyTiers).extended(),
+        Suite::new("hybridlog_cold_index", TinyIndex).extended(),
         Suite::new("hybridlog_disk_on_threads", OnDisk).on(Machine::Threads).extended(),
         Suite::new("hybridlog_tiny_on_threads", TinyOnDisk).on(Machine::Threads).extended(),
         Suite::new("hybridlog_tiers_on_threads", TinyTiers).on(Machine::Threads).extended(),

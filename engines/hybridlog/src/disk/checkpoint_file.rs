@@ -16,7 +16,8 @@ use ferrokit_storage::atomic_file::{join, read_file};
 use ferrokit_storage::{Fs, LogPosition};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::chunks::{FORMAT_WITH_PARTITIONS, Reader, Writer};
+use super::chunks::{FORMAT_WITH_COLD_INDEX, FORMAT_WITH_PARTITIONS, Reader, Writer};
+use super::cold_index_file::ColdIndexFacts;
 use super::image::PageFacts;
 use super::partitions_file::{PartitionNames, read_keyspace};
 use super::segment::Layout;
@@ -112,6 +113,7 @@ pub(crate) struct Facts {
     /// Every record linked since that index was copied, or meanwhile, is in this page or a later
     /// one.
     pub(crate) scan_from: u64,
+    pub(crate) cold_index: Option<ColdIndexFacts>,
     /// Whether there may be records with an expiry.
     pub(crate) has_expiries: bool,
     /// Whether journal records up to `replay_from` follow the facts. Only a backup has them.
@@ -141,6 +143,7 @@ impl Facts {
             collect_before_page: 0,
             index: 0,
             scan_from: 0,
+            cold_index: None,
             has_expiries: false,
             has_records: false,
         }
@@ -152,10 +155,9 @@ impl Facts {
     /// `Io`, `OutOfSpace`.
     pub(crate) fn write(&self, fs: &dyn Fs, directory: &str, number: u64) -> Result<Writer> {
         let path = join(directory, &file_name(number));
-        let has_partitions = !self.in_partitions.is_empty();
-        let mut writer = match has_partitions {
-            true => Writer::create_in(FORMAT_WITH_PARTITIONS, fs, &path, CHECKPOINT_MAGIC)?,
-            false => Writer::create(fs, &path, CHECKPOINT_MAGIC)?,
+        let mut writer = match self.extended_format() {
+            Some(format) => Writer::create_in(format, fs, &path, CHECKPOINT_MAGIC)?,
+            None => Writer::create(fs, &path, CHECKPOINT_MAGIC)?,
         };
         writer.words(std::iter::once(BYTE_ORDER))?;
         for number in self.numbers() {
@@ -183,14 +185,35 @@ impl Facts {
             writer.number(keys.len() as u64)?;
             writer.words(keys.iter().flat_map(|key| key.0))?;
         }
-        if has_partitions {
+        if self.extended_format().is_some() {
             writer.number(self.in_partitions.len() as u64)?;
         }
         for (keyspace, facts) in &self.in_partitions {
             writer.number(keyspace.0.into())?;
             write_keyspace_facts(&mut writer, facts)?;
         }
+        if let Some(mut cold_index) = self.cold_index {
+            cold_index.fields().into_iter().try_for_each(|field| writer.number(*field))?;
+        }
         Ok(writer)
+    }
+
+    /// The format that these facts need, if the ordinary one cannot hold them.
+    fn extended_format(&self) -> Option<u32> {
+        match self.cold_index {
+            Some(_) => Some(FORMAT_WITH_COLD_INDEX),
+            None => (!self.in_partitions.is_empty()).then_some(FORMAT_WITH_PARTITIONS),
+        }
+    }
+
+    /// The first page whose records the index image has to lead to.
+    pub(crate) fn hot_begin_page(&self) -> u64 {
+        self.cold_index.map_or(0, |it| it.hot_begin_page).max(self.begin_page)
+    }
+
+    /// The number of the cold index's file.
+    pub(crate) fn cold_index_number(&self) -> Option<u64> {
+        self.cold_index.map(|it| it.number)
     }
 
     pub(crate) fn partition_names(&self) -> PartitionNames {
@@ -278,11 +301,15 @@ impl Facts {
         }
         facts.key_lists = read_key_lists(reader)?;
         facts.in_partitions = read_partitions(reader, facts.begin_page)?;
+        facts.cold_index = read_cold_index(reader)?;
+        let cold_index = facts.cold_index.unwrap_or_default();
         let is_sound = layout.page_bytes.is_power_of_two()
             && layout.pages_per_segment > 0
             && facts.begin_page > 0
             && facts.begin_page <= facts.end_page
             && facts.scan_from <= facts.end_page
+            && cold_index.hot_begin_page <= cold_index.end_page
+            && cold_index.end_page <= facts.end_page
             && has_expiries <= 1
             && has_records <= 1
             && facts.pages.keys().copied().eq(facts.begin_page..facts.end_page)
@@ -318,6 +345,17 @@ fn read_partitions(
     (0..count)
         .map(|_| Ok((read_keyspace(reader)?, read_keyspace_facts(reader, begin_page)?)))
         .collect()
+}
+
+fn read_cold_index(reader: &mut Reader) -> Result<Option<ColdIndexFacts>> {
+    if reader.format() < FORMAT_WITH_COLD_INDEX {
+        return Ok(None);
+    }
+    let mut facts = ColdIndexFacts::default();
+    for field in facts.fields() {
+        *field = reader.number()?;
+    }
+    Ok(Some(facts))
 }
 
 fn read_key_lists(reader: &mut Reader) -> Result<BTreeMap<u64, Vec<ListedKey>>> {
@@ -490,6 +528,16 @@ mod tests {
             collect_before_page: 4,
             index: 5,
             scan_from: 4,
+            cold_index: Some(ColdIndexFacts {
+                number: 6,
+                end_page: 5,
+                hot_begin_page: 4,
+                unshared_page: 9,
+                keys: 7,
+                dead_records: 8,
+                filter_words: 10,
+                filter_probes: 2,
+            }),
             has_expiries: true,
             has_records: false,
         }

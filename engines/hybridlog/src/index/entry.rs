@@ -218,6 +218,10 @@ impl Control {
         Self(self.0 & !Self::OVERFLOW_MASK | (number + 1))
     }
 
+    pub(crate) const fn without_overflow(self) -> Self {
+        Self(self.0 & !Self::OVERFLOW_MASK)
+    }
+
     #[inline]
     pub(crate) const fn is_latched(self) -> bool {
         self.0 & Self::LATCHED != 0

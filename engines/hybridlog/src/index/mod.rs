@@ -2,7 +2,7 @@
 //!
 //! The index maps a key's hash to the newest record of a chain in the record log. [`table`]
 //! searches and inserts. This module grows the index. [`shared`] finds room for keys once the index
-//! cannot grow. See `docs/design.md`, "Index".
+//! cannot grow, and [`tidy`] undoes that when the cold index has made room. See `docs/design.md`, "Index".
 //!
 //! # Growth
 //! A table that is crowded gets a successor of twice the size. From then on every operation first
@@ -20,13 +20,14 @@ pub(crate) mod entry;
 pub(crate) mod latches;
 mod shared;
 pub(crate) mod table;
+mod tidy;
 
 use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::Error;
 use ferrokit_primitives::lock;
 
-use self::entry::{Control, Entry, TagBits};
+use self::entry::{Control, Entry, KeyHash, TagBits};
 use self::table::Table;
 use crate::address::LogicalAddress;
 use crate::epoch::{Epochs, Guard, Protected};
@@ -35,12 +36,13 @@ use crate::primitive::{AtomicU64, Ordering};
 
 /// Buckets a writer migrates besides its own while the index grows.
 const HELPED_BUCKETS: u64 = 4;
+/// A table is overloaded if more than one in so many of its buckets is shared.
+const SHARED_PARTS: u64 = 4;
 
-/// What migration needs to know of a record.
+/// What the index needs to know of a record.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Node {
-    /// The bits of its hash that choose buckets.
-    pub(crate) hash_low: u32,
+    pub(crate) hash: KeyHash,
     /// The next older record of its chain.
     pub(crate) previous: LogicalAddress,
     /// Whether the record was replaced or removed.
@@ -49,7 +51,7 @@ pub(crate) struct Node {
 
 /// The records the index points to.
 pub(crate) trait Chains {
-    /// Returns the address where the record log begins. A chain ends at its first address below
+    /// Returns the lowest address that the index leads to. A chain ends at its first address below
     /// that.
     fn begin(&self) -> LogicalAddress;
     /// Returns the lowest address in memory.
@@ -268,6 +270,15 @@ impl HashIndex {
         current.primaries() >= self.primaries_max && current.is_crowded()
     }
 
+    /// Returns whether only fewer entries can keep the chains short. Growth does not part the
+    /// chains of shared buckets. With `is_early`, more room is left for the time that this takes.
+    pub(crate) fn is_overloaded(&self, is_early: bool, guard: &Guard<'_>) -> bool {
+        let current = &self.tables.load(guard).current;
+        let is_loaded = if is_early { current.is_filling() } else { current.is_crowded() };
+        is_loaded && current.primaries() >= self.primaries_max
+            || current.shared_buckets() * SHARED_PARTS > current.primaries()
+    }
+
     /// Returns the maximum number of primary buckets.
     pub(crate) fn primaries_max(&self) -> u64 {
         self.primaries_max
@@ -418,7 +429,7 @@ fn split_chain(
             return;
         }
         let node = chains.node(address);
-        let is_upper = u64::from(node.hash_low) & old.primaries() != 0;
+        let is_upper = u64::from(node.hash.low()) & old.primaries() != 0;
         let placed = &mut placed[usize::from(is_upper)];
         if !node.is_dead && !*placed {
             let target = if is_upper { bucket + old.primaries() } else { bucket };

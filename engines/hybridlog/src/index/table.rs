@@ -6,8 +6,10 @@
 //! A table never grows; [`HashIndex`](super::HashIndex) replaces it.
 
 use std::ops::Range;
+use std::sync::Mutex;
 
 use ferrokit_engine::{Error, ErrorKind};
+use ferrokit_primitives::lock;
 
 use super::entry::{Control, Entry, KeyHash};
 use crate::address::LogicalAddress;
@@ -77,11 +79,14 @@ pub(crate) struct Table {
     /// Overflow buckets handed out to operations, which may take `operation_limit`.
     overflow_operations: CachePadded<AtomicU64>,
     operation_limit: u64,
+    /// The numbers of empty overflow buckets that were handed out before.
+    free_overflow: Mutex<Vec<u64>>,
+    pub(super) tidied_buckets: AtomicU64,
     /// Whether a bucket without a free slot becomes a shared one: the table has no larger
     /// successor.
     may_share: AtomicU64,
     pub(super) shared_buckets: CachePadded<AtomicU64>,
-    /// 1 once any bucket was shared.
+    /// 1 if any bucket was shared since the table was last tidied.
     pub(super) was_shared: AtomicU64,
     /// The number of buckets migrated to the next table, and the next bucket for helping threads to
     /// migrate.
@@ -118,6 +123,8 @@ impl Table {
             overflow_used: CachePadded(AtomicU64::new(0)),
             overflow_operations: CachePadded(AtomicU64::new(0)),
             operation_limit,
+            free_overflow: Mutex::default(),
+            tidied_buckets: AtomicU64::new(0),
             may_share: AtomicU64::new(0),
             shared_buckets: CachePadded(AtomicU64::new(0)),
             was_shared: AtomicU64::new(0),
@@ -158,9 +165,19 @@ impl Table {
         self.was_shared.load(Ordering::Acquire) != 0
     }
 
+    /// Returns how often a bucket was tidied.
+    pub(crate) fn tidied_buckets(&self) -> u64 {
+        self.tidied_buckets.load(Ordering::Relaxed)
+    }
+
     /// Returns whether operations took so many overflow buckets that the table should grow.
     pub(crate) fn is_crowded(&self) -> bool {
         self.overflow_operations.0.load(Ordering::Relaxed) * 2 > self.operation_limit
+    }
+
+    /// Returns whether operations took half as many as make the table crowded.
+    pub(crate) fn is_filling(&self) -> bool {
+        self.overflow_operations.0.load(Ordering::Relaxed) * 4 > self.operation_limit
     }
 
     /// Lets no operation take an overflow bucket any more; the number in use is final then.
@@ -369,8 +386,24 @@ impl Table {
     }
 
     fn take_overflow(&self) -> Option<u64> {
+        if let Some(number) = lock(&self.free_overflow).pop() {
+            return Some(number);
+        }
         let number = self.overflow_used.0.fetch_add(1, Ordering::AcqRel);
         (number < self.overflow_capacity).then_some(number)
+    }
+
+    /// Frees the overflow buckets that follow `last`, which are empty. No other thread may use the
+    /// table.
+    pub(super) fn free_overflow_after(&self, mut last: u64) {
+        while let Some(next) = self.next(last) {
+            self.control_word(last)
+                .store(self.control(last).without_overflow().0, Ordering::Relaxed);
+            lock(&self.free_overflow).push(next - self.primaries);
+            let taken = self.overflow_operations().saturating_sub(1);
+            self.overflow_operations.0.store(taken, Ordering::Relaxed);
+            last = next;
+        }
     }
 
     /// Writes an entry into a bucket that no other thread reaches yet.
@@ -482,9 +515,7 @@ impl Table {
                 table.word(bucket, index).store(entry.0, Ordering::Relaxed);
             }
             let control = Control(next()?);
-            // Links lead on to later buckets only: no chain is a circle.
-            let follows = |number: u64| number < overflow && primaries + number > bucket;
-            if control != control.at_rest(overflow) || !control.overflow().is_none_or(follows) {
+            if control != control.at_rest(overflow) {
                 return Err(corruption("a link of the index is out of range"));
             }
             table.control_word(bucket).store(control.0, Ordering::Relaxed);
@@ -495,8 +526,32 @@ impl Table {
         }
         table.overflow_used.0.store(overflow, Ordering::Relaxed);
         table.overflow_operations.0.store(overflow_operations.min(overflow), Ordering::Relaxed);
+        if !table.free_unlinked_overflow() {
+            return Err(corruption("a link of the index is out of range"));
+        }
         table.drop_duplicates();
         Ok(table)
+    }
+
+    /// Frees the overflow buckets of an image that no primary bucket leads to. Returns `false` if
+    /// two links lead to one, as in a circle.
+    fn free_unlinked_overflow(&self) -> bool {
+        let mut is_linked = vec![false; self.overflow_used() as usize];
+        for bucket in 0..self.primaries {
+            for part in std::iter::successors(self.next(bucket), |part| self.next(*part)) {
+                if std::mem::replace(&mut is_linked[(part - self.primaries) as usize], true) {
+                    return false;
+                }
+            }
+        }
+        for (number, _) in (0..).zip(is_linked).filter(|(_, is_linked)| !is_linked) {
+            // It may have been linked during the copy. Recovery adds such entries from the pages.
+            (0..BUCKET_WORDS).for_each(|word| {
+                self.word(self.primaries + number, word).store(0, Ordering::Relaxed)
+            });
+            lock(&self.free_overflow).push(number);
+        }
+        true
     }
 
     /// Keeps one entry per tag in each bucket. An image may have two, if one slot was freed and

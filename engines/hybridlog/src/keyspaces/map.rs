@@ -130,7 +130,7 @@ impl KeyspaceMap {
     }
 
     /// Returns the physical keyspaces that were ever written to.
-    pub(super) fn written(&self) -> impl Iterator<Item = &PhysicalKeyspace> {
+    pub(crate) fn written(&self) -> impl Iterator<Item = &PhysicalKeyspace> {
         let in_partitions = self.in_partitions().map(|(_, physical)| &**physical);
         self.ordinary().chain(in_partitions).filter(|physical| physical.is_written())
     }

@@ -24,7 +24,7 @@ use ferrokit_primitives::lock;
 
 pub(crate) use self::map::{KeyspaceMap, is_id_for_partitions};
 pub(crate) use self::physical::{
-    KeyspaceFacts, PhysicalKeyspace, UsageCounter, owner_of, pieces_of,
+    Guessed, KeyspaceFacts, PhysicalKeyspace, UsageCounter, owner_of, pieces_of,
 };
 use crate::epoch::{Epochs, Guard, Protected};
 use crate::interrupt::{Attempt, Interrupt};

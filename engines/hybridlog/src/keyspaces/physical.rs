@@ -1,7 +1,7 @@
 //! [`PhysicalKeyspace`]: the id and the counters of the records that a keyspace maps to.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32};
 
 use ferrokit_engine::Usage;
 
@@ -50,6 +50,15 @@ impl KeyspaceFacts {
     }
 }
 
+/// Whether blind writes have guessed if their keys existed, since the keys were last counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Guessed {
+    Never,
+    /// Each guess is noted, and a read can check it.
+    Checkable,
+    Uncheckable,
+}
+
 /// A [`Usage`] that threads add to.
 #[derive(Default)]
 pub(crate) struct UsageCounter {
@@ -82,7 +91,11 @@ fn not_negative(count: &AtomicU64) -> u64 {
 pub(crate) struct PhysicalKeyspace {
     id: u64,
     first_page: AtomicU64,
-    is_guessed: AtomicBool,
+    guessed: AtomicU8,
+    /// The count rests on guesses from before a merge of the cold index, which is to correct it.
+    awaits_recount: AtomicBool,
+    /// For each of the last samples of blind writes, a bit that says if the cold index had the key.
+    samples: AtomicU32,
     is_in_partition: bool,
     list: KeyList,
     /// The number of keys, and the keyspace's part of the census.
@@ -99,11 +112,13 @@ impl PhysicalKeyspace {
         if first_page == KeyspaceFacts::NO_PAGE {
             list.restore(&[]);
         }
-        let is_guessed = AtomicBool::new(is_guessed);
+        let guessed = if is_guessed { Guessed::Uncheckable } else { Guessed::Never };
         Arc::new(Self {
             id,
             first_page: AtomicU64::new(first_page),
-            is_guessed,
+            guessed: AtomicU8::new(guessed as u8),
+            awaits_recount: AtomicBool::new(false),
+            samples: AtomicU32::new(0),
             is_in_partition,
             list,
             counts,
@@ -164,7 +179,7 @@ impl PhysicalKeyspace {
     /// Sets the exact number of keys. Operations are paused.
     pub(crate) fn set_entries(&self, entries: u64) {
         self.counts.0.0.store(entries, Ordering::Relaxed);
-        self.is_guessed.store(false, Ordering::Relaxed);
+        self.awaits_recount.store(false, Ordering::Relaxed);
     }
 
     /// Corrects a guessed count that is below a known number of keys.
@@ -173,15 +188,49 @@ impl PhysicalKeyspace {
         let _ = self.counts.0.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, raised);
     }
 
-    /// Whether a blind write has had to guess if its key existed, since the count was last exact.
-    pub(crate) fn is_guessed(&self) -> bool {
-        self.is_guessed.load(Ordering::Relaxed)
+    /// Adds what wrong guesses have taken from the count.
+    pub(crate) fn correct_entries(&self, correction: i64) {
+        self.counts.0.0.fetch_add(correction.cast_unsigned(), Ordering::Relaxed);
     }
 
-    pub(crate) fn note_guessed(&self) {
-        if !self.is_guessed() {
-            self.is_guessed.store(true, Ordering::Relaxed);
+    /// Whether the count rests on a guess of a blind write.
+    pub(crate) fn is_guessed(&self) -> bool {
+        self.guessed() != Guessed::Never || self.awaits_recount.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn guessed(&self) -> Guessed {
+        const ALL: [Guessed; 3] = [Guessed::Never, Guessed::Checkable, Guessed::Uncheckable];
+        ALL[usize::from(self.guessed.load(Ordering::Acquire))]
+    }
+
+    pub(crate) fn set_guessed(&self, guessed: Guessed) {
+        self.guessed.store(guessed as u8, Ordering::Release);
+    }
+
+    /// Returns the count that a merge is to compare with its own, if it rests on a guess. Operations
+    /// are paused.
+    pub(crate) fn begin_recount(&self) -> Option<i64> {
+        let is_guessed = self.is_guessed();
+        self.awaits_recount.store(is_guessed, Ordering::Release);
+        is_guessed.then(|| self.counts.0.0.load(Ordering::Relaxed).cast_signed())
+    }
+
+    /// Applies the result of a merge, unless the count was set meanwhile. Operations are paused.
+    pub(crate) fn end_recount(&self, correction: i64) {
+        if self.awaits_recount.swap(false, Ordering::AcqRel) {
+            self.correct_entries(correction);
         }
+    }
+
+    /// Only one thread at a time adds samples.
+    pub(crate) fn add_sample(&self, was_present: bool) {
+        let samples = self.samples.load(Ordering::Relaxed) << 1 | u32::from(was_present);
+        self.samples.store(samples, Ordering::Relaxed);
+    }
+
+    /// Returns the one of the last samples that a random number picks.
+    pub(crate) fn pick_sample(&self, random: u32) -> bool {
+        self.samples.load(Ordering::Relaxed) >> (random % u32::BITS) & 1 == 1
     }
 
     #[inline]

@@ -248,6 +248,12 @@ impl RecordLog {
         LogicalAddress::new(self.begin_page(), 0, self.page_words_log2)
     }
 
+    /// Returns the first address of a page.
+    #[inline]
+    pub(crate) fn page_start(&self, page: u64) -> LogicalAddress {
+        LogicalAddress::new(page, 0, self.page_words_log2)
+    }
+
     /// Returns the oldest page that is kept.
     #[inline]
     pub(crate) fn begin_page(&self) -> u64 {

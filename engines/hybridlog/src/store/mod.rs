@@ -6,6 +6,8 @@
 //! | [`cold`] | reading records that are not in memory |
 //! | [`upkeep`] | the upkeep job: paging, compaction, expiry, the object tier, a full device |
 //! | [`durability`] | checkpoints, backups, recovery |
+//! | [`counting`] | the number of keys, although writes are blind |
+//! | [`listing`] | the records of a stretch of the record log |
 //! | [`inventory`] | counting the entries, and offering them for eviction |
 //! | [`partitions`] | listing, measuring and erasing partitions |
 //! | [`retry`] | the loop of attempts that every operation runs in |
@@ -19,8 +21,10 @@
 //! an epoch, and only the journal's locks are taken under it.
 
 pub(crate) mod cold;
+mod counting;
 pub(crate) mod durability;
 mod inventory;
+mod listing;
 pub(crate) mod operations;
 mod partitions;
 #[cfg(all(test, not(loom)))]
@@ -37,8 +41,11 @@ use ferrokit_engine::{
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use self::cold::index::ColdIndex;
+use self::counting::Guesses;
 use self::inventory::census::Census;
 use self::operations::long::LongValues;
+use self::operations::sweep::running::RunningSweeps;
 use self::tiers::Tiers;
 use self::upkeep::memory_compaction::MemoryCompaction;
 use crate::address::LogicalAddress;
@@ -53,7 +60,7 @@ use crate::log::{RecordLog, Span};
 use crate::primitive::{AtomicU64, CachePadded, Ordering};
 
 pub(crate) use self::operations::batch::BatchWrite;
-pub(crate) use self::operations::sweep::{LongValuesSwept, decode_cursor};
+pub(crate) use self::operations::sweep::LongValuesSwept;
 pub(crate) use self::operations::write::{Intent, Outcome};
 
 /// A key, its physical keyspace and its hash.
@@ -67,7 +74,9 @@ pub(crate) struct Name<'k> {
 /// The index, the record log and the keyspaces. `HybridLogEngine` implements the traits on top.
 pub(crate) struct Store {
     epochs: Arc<Epochs>,
+    /// The hot index, in memory.
     index: HashIndex,
+    cold_index: ColdIndex,
     log: Arc<RecordLog>,
     keyspaces: Keyspaces,
     clock: Arc<dyn Clock>,
@@ -80,6 +89,8 @@ pub(crate) struct Store {
     /// The share of garbage from which on pages are compacted.
     garbage_percent: AtomicU64,
     census: Census,
+    guesses: Guesses,
+    sweeps: RunningSweeps,
     long_values: Arc<LongValues>,
     /// Held by the thread that compacts the memory: the upkeep job, or a writer.
     memory_compaction: Mutex<MemoryCompaction>,
@@ -154,7 +165,10 @@ impl Store {
             opened_at: log.tail(),
             garbage_percent: AtomicU64::new(u64::from(config.garbage_percent)),
             census: Census::default(),
+            guesses: Guesses::default(),
+            sweeps: RunningSweeps::default(),
             index,
+            cold_index: ColdIndex::new(Arc::clone(&epochs)),
             log: Arc::new(log),
             keyspaces,
             clock: Arc::clone(&env.clock),
@@ -271,8 +285,17 @@ impl Store {
             .push("epoch_actions_waiting", self.epochs.waiting());
         if let Some(tiers) = &self.tiers {
             tiers.stats_into(&self.log, &mut stats);
+            self.cold_index.stats_into(&mut stats);
         }
         stats
+    }
+
+    /// Notes that a caller's write has ended, or failed.
+    #[inline]
+    pub(crate) fn note_write(&self) {
+        if self.sweeps.note_write() {
+            self.resume_compaction();
+        }
     }
 
     /// Whether upkeep has been asked for since this was called last.

@@ -107,8 +107,7 @@ fn a_failed_write_does_not_let_compaction_drop_the_live_record() {
             Err(Error::new(ErrorKind::OutOfSpace, "log.append", "no segment"))
         };
         let plan = blueprint(&name, b"new value"[..].into(), 0, 9);
-        let previous = cold.head.address();
-        let put = store.insert_at(&cold.place(), previous, &plan, Purpose::Write, Some(&append));
+        let put = store.insert_over(&cold, None, &plan, Purpose::Write, Some(&append));
         assert!(put.is_err());
         drop(guard);
         let compaction = compaction.into_inner().unwrap().unwrap();
@@ -134,8 +133,10 @@ fn a_sweep_waits_for_the_exchange_it_saw() {
                 std::thread::yield_now();
             }
         };
-        let swept =
-            store.sweep(Default::default(), KeyspaceId(1), 0, 1, &mut visit).wait().unwrap();
+        let swept = store
+            .sweep_buckets(Default::default(), KeyspaceId(1), 0, 1, &mut visit)
+            .wait()
+            .unwrap();
         drop(inside);
         swept
     });

@@ -14,6 +14,7 @@ use super::reading::{Beginning, Found, Pages};
 use crate::address::LogicalAddress;
 use crate::config::HybridLogConfig;
 use crate::disk::checkpoint_file::{IndexShape, index_name};
+use crate::disk::cold_index_file::ColdIndexFile;
 use crate::disk::image::{Part, parts};
 use crate::disk::partitions_file;
 use crate::index::table::Table;
@@ -53,7 +54,7 @@ impl fmt::Display for Verified {
     }
 }
 
-/// Reads all of the store in the configured directory: the checkpoint, the index, every record of
+/// Reads all of the store in the configured directory: the checkpoint, the indexes, every record of
 /// every page, also those in the object tier, and the log. Changes nothing. Blocks.
 ///
 /// # Errors
@@ -115,7 +116,11 @@ impl Verified {
             let overflow = shape.overflow_used;
             Table::of_image(primaries, overflow, 0, end, || words.word(), damaged).map(drop)
         };
-        as_damage(read(), &mut self.damage).map(drop)
+        as_damage(read(), &mut self.damage)?;
+        let Some(cold_index) = facts.cold_index else { return Ok(()) };
+        let file =
+            ColdIndexFile::open(&*host.fs, directory, cold_index, facts.layout.engine, u64::MAX);
+        as_damage(file.and_then(|file| file.verify()), &mut self.damage).map(drop)
     }
 
     fn pages(&mut self, host: &Host, config: &HybridLogConfig, from: &Beginning) -> Result<()> {

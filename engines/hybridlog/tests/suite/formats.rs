@@ -41,9 +41,9 @@ fn entry(n: u64) -> (KeyspaceId, Vec<u8>, Vec<u8>, Option<UnixMillis>) {
 
 /// Writes the entries to `backup`. Some values get their ends by edits in the pages, and their
 /// beginnings by edits in the journal.
-fn write(machine: &SimMachine) -> Host {
+fn write(machine: &SimMachine, first_config: HybridLogConfig) -> Host {
     let host = &machine.host();
-    let engine = HybridLogEngine::open(host, config("data")).unwrap();
+    let engine = HybridLogEngine::open(host, first_config).unwrap();
     let options = WriteOptions::default();
     for n in 0..KEYS {
         let (keyspace, key, value, expire_at) = entry(n);
@@ -135,14 +135,19 @@ macro_rules! fixture {
     };
 }
 
-/// Opens a backup out of these files.
-fn check_fixture(files: &[(&str, &[u8])]) -> Host {
+/// A machine with a backup out of these files.
+fn host_with(files: &[(&str, &[u8])]) -> Host {
     let host = SimMachine::new(1).host();
     host.fs.create_dir_all("backup/log").unwrap();
     for (name, bytes) in files {
         let file = host.fs.open(&format!("backup/{name}"), OpenMode::CreateNew).unwrap();
         host.wait(file.write_at(0, bytes.to_vec())).unwrap();
     }
+    host
+}
+
+fn check_fixture(files: &[(&str, &[u8])]) -> Host {
+    let host = host_with(files);
     check(&host);
     host
 }
@@ -225,10 +230,36 @@ fn version_9_is_read() {
     )));
 }
 
+/// It has a cold index.
+#[test]
+fn version_10_is_read() {
+    let files = fixture!(
+        "v10": "CURRENT", "checkpoint-000000000000000a", "cold-0000000000000009",
+        "index-000000000000000a", "log/log-0000000000007a0d.log", "log/origin",
+        "segment-0000000000000000", "segment-0000000000000001", "segment-0000000000000002",
+        "segment-0000000000000003", "segment-0000000000000004", "segment-0000000000000005",
+    );
+    check_partitions(&check_fixture(&files));
+    let host = host_with(&files);
+    let engine = HybridLogEngine::open(&host, config("backup")).unwrap();
+    assert!(host.wait(engine.get(KeyspaceId(1), &entry(1).1)).unwrap().is_some());
+    assert!(engine.stats().get("cold_index_searches") > Some(0));
+}
+
 #[expect(clippy::disallowed_methods, reason = "a fixture is written to the real disk")]
 #[test]
 fn the_present_format_is_read() {
-    let host = write(&SimMachine::new(1));
+    let without_cold_index = write(&SimMachine::new(1), config("data"));
+    check(&without_cold_index);
+    check_partitions(&without_cold_index);
+    let small_index = HybridLogConfig {
+        memory_bytes: 8 << 12,
+        index_bytes: 64,
+        index_bytes_max: 64,
+        ..config("data")
+    };
+    let host = write(&SimMachine::new(1), small_index);
+    assert!(host.fs.list("backup").unwrap().iter().any(|entry| entry.name.starts_with("cold-")));
     if let Ok(directory) = std::env::var("FERROKIT_FIXTURE") {
         for part in ["", "/log"] {
             std::fs::create_dir_all(format!("{directory}{part}")).unwrap();

@@ -4,15 +4,20 @@
 //! served outside any epoch, and the next attempt finds the cold answers.
 //!
 //! An answer describes a chain from one address down. Records on disk do not change, so the answer
-//! holds for every search that reaches this address, even if the chain has a new head.
+//! holds for every search that reaches this address, even if the chain has a new head. It holds for
+//! one revision of the [cold index](super::index).
 
 use std::collections::{HashMap, HashSet};
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ferrokit_engine::{Error, KeyspaceId};
 
+use super::index::Bounds;
 use crate::address::LogicalAddress;
 use crate::disk::image::StoredRecord;
+use crate::index::entry::KeyHash;
+use crate::interrupt::{Attempt, Interrupt};
 use crate::log::record::Copied;
 use crate::store::Name;
 use crate::store::operations::chain::Cold;
@@ -23,24 +28,15 @@ use crate::store::operations::write::{Stored, blueprint};
 /// Work that must be done outside any epoch before the next attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ColdRequest {
-    /// The newest record of a key from an address down.
-    Key {
-        /// Where the cold part of its chain begins.
-        start: LogicalAddress,
-        /// Where the log began when the chain was followed to there.
-        begin: LogicalAddress,
-        /// The physical keyspace of the key.
-        physical: u64,
-        /// The key.
-        key: Box<[u8]>,
-    },
+    Key(KeyRequest),
     /// All records from an address down.
     Chain {
         /// Where the cold part of the chain begins.
         start: LogicalAddress,
-        /// Where the log began when the chain was followed to there.
-        begin: LogicalAddress,
+        /// The bounds when the chain was followed to there.
+        bounds: Bounds,
     },
+    Positions(PositionsRequest),
     /// The value that a long record leads to.
     Whole {
         /// The physical keyspace of the key.
@@ -59,15 +55,45 @@ pub(crate) enum ColdRequest {
     },
 }
 
+/// Asks for the newest record of a key from an address down, or else in the cold index.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct KeyRequest {
+    /// Where the cold part of its chain begins; null if there is none.
+    pub(crate) start: LogicalAddress,
+    /// The bounds when the chain was followed to there.
+    pub(crate) bounds: Bounds,
+    pub(crate) hash: KeyHash,
+    pub(crate) physical: u64,
+    pub(crate) key: Box<[u8]>,
+}
+
+impl KeyRequest {
+    pub(crate) fn new(cold: &Cold<'_>, name: &Name<'_>) -> Self {
+        let Name { hash, physical, key } = *name;
+        Self { start: cold.address, bounds: cold.bounds, hash, physical, key: key.into() }
+    }
+
+    pub(crate) fn name(&self) -> Name<'_> {
+        Name { hash: self.hash, physical: self.physical, key: &self.key }
+    }
+
+    pub(super) fn is_for(&self, physical: u64, key: &[u8]) -> bool {
+        self.physical == physical && *self.key == *key
+    }
+}
+
+/// Asks for the records of a keyspace that only the cold index has, at some positions of a sweep.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PositionsRequest {
+    pub(crate) positions: RangeInclusive<u32>,
+    pub(crate) physical: u64,
+    pub(crate) bounds: Bounds,
+}
+
 impl ColdRequest {
-    /// The newest record of `name` in the cold part of its chain.
+    /// The newest record of `name` that is not in memory.
     pub(crate) fn key(cold: &Cold<'_>, name: &Name<'_>) -> Self {
-        Self::Key {
-            start: cold.address,
-            begin: cold.begin,
-            physical: name.physical,
-            key: name.key.into(),
-        }
+        Self::Key(KeyRequest::new(cold, name))
     }
 }
 
@@ -105,7 +131,7 @@ impl ColdValue {
     }
 }
 
-/// The newest record of a key in the cold part of its chain.
+/// The newest record of a key that is not in memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ColdKey {
     pub(crate) physical: u64,
@@ -128,6 +154,15 @@ pub(crate) struct ChainRecord {
     pub(crate) value: Option<ColdValue>,
 }
 
+impl ChainRecord {
+    pub(super) fn of(record: &StoredRecord<'_>) -> Self {
+        Self { physical: record.physical, key: record.key.to_vec(), value: ColdValue::of(record) }
+    }
+}
+
+/// Where the cold part of a chain begins, and the revision of the cold index.
+type Origin = (LogicalAddress, u64);
+
 /// The copy of a long value, and whether an attempt has looked at it since others were added.
 struct LongCopy {
     subscription: Subscription,
@@ -145,8 +180,9 @@ pub(crate) struct ColdAnswers(Option<Box<Answers>>);
 
 #[derive(Default)]
 struct Answers {
-    keys: HashMap<LogicalAddress, Vec<ColdKey>>,
-    chains: HashMap<LogicalAddress, Vec<ChainRecord>>,
+    keys: HashMap<(Origin, KeyHash), Vec<ColdKey>>,
+    chains: HashMap<Origin, Vec<ChainRecord>>,
+    positions: Option<(PositionsRequest, Vec<ChainRecord>)>,
     /// The damage at which chains were [cut](super::damage), by their start.
     cuts: HashMap<LogicalAddress, Error>,
     /// Long values by id.
@@ -159,15 +195,37 @@ struct Answers {
 }
 
 impl ColdAnswers {
-    /// The answer for a key whose chain's cold part begins at `start`.
-    pub(crate) fn key(&self, start: LogicalAddress, name: &Name<'_>) -> Option<&ColdKey> {
-        let answers = self.0.as_ref()?.keys.get(&start)?;
+    /// The answer for a key that a search has not found in memory.
+    pub(crate) fn key(&self, cold: &Cold<'_>, name: &Name<'_>) -> Option<&ColdKey> {
+        self.key_from((cold.address, cold.bounds.revision), name)
+    }
+
+    /// As [`key`](Self::key). Interrupts with a cold request if there is no answer.
+    pub(crate) fn require(&self, cold: &Cold<'_>, name: &Name<'_>) -> Attempt<&ColdKey> {
+        self.key(cold, name).ok_or_else(|| Interrupt::Cold(vec![ColdRequest::key(cold, name)]))
+    }
+
+    pub(crate) fn to(&self, request: &KeyRequest) -> Option<&ColdKey> {
+        self.key_from((request.start, request.bounds.revision), &request.name())
+    }
+
+    fn key_from(&self, origin: Origin, name: &Name<'_>) -> Option<&ColdKey> {
+        let answers = self.0.as_ref()?.keys.get(&(origin, name.hash))?;
         answers.iter().find(|answer| answer.physical == name.physical && *answer.key == *name.key)
     }
 
     /// The records of a chain's cold part, newest first.
-    pub(crate) fn chain(&self, start: LogicalAddress) -> Option<&[ChainRecord]> {
-        self.0.as_ref()?.chains.get(&start).map(Vec::as_slice)
+    pub(crate) fn chain(&self, start: LogicalAddress, bounds: Bounds) -> Option<&[ChainRecord]> {
+        self.0.as_ref()?.chains.get(&(start, bounds.revision)).map(Vec::as_slice)
+    }
+
+    /// The records that the cold index has at some positions. Some may have been compacted since.
+    pub(crate) fn positions(&self, wanted: &PositionsRequest) -> Option<&[ChainRecord]> {
+        let (served, records) = self.0.as_ref()?.positions.as_ref()?;
+        let is_same = served.positions == wanted.positions
+            && served.physical == wanted.physical
+            && served.bounds.revision == wanted.bounds.revision;
+        is_same.then_some(records)
     }
 
     /// Returns the copy of a long value, if it was read. It has no bytes if a piece is missing.
@@ -240,15 +298,31 @@ impl ColdAnswers {
         self.0.as_deref().is_some_and(is_tried)
     }
 
-    /// Adds the answer for a key.
-    pub(crate) fn add_key(&mut self, start: LogicalAddress, answer: ColdKey) {
-        let answers = self.0.get_or_insert_default();
-        answers.keys.entry(start).or_default().push(answer);
+    /// Adds the answer for a key. The arguments are fields of [`ColdKey`].
+    pub(super) fn add_key(
+        &mut self,
+        request: KeyRequest,
+        address: LogicalAddress,
+        value: Option<ColdValue>,
+        link: LogicalAddress,
+    ) {
+        let KeyRequest { start, bounds, hash, physical, key } = request;
+        let answers = self.0.get_or_insert_default().keys.entry(((start, bounds.revision), hash));
+        answers.or_default().push(ColdKey { physical, key, address, value, link });
     }
 
     /// Adds the answer for a chain.
-    pub(crate) fn add_chain(&mut self, start: LogicalAddress, records: Vec<ChainRecord>) {
-        self.0.get_or_insert_default().chains.insert(start, records);
+    pub(super) fn add_chain(
+        &mut self,
+        start: LogicalAddress,
+        bounds: Bounds,
+        records: Vec<ChainRecord>,
+    ) {
+        self.0.get_or_insert_default().chains.insert((start, bounds.revision), records);
+    }
+
+    pub(super) fn add_positions(&mut self, request: PositionsRequest, records: Vec<ChainRecord>) {
+        self.0.get_or_insert_default().positions = Some((request, records));
     }
 
     /// Records that the chain from `start` on could not be followed to its end.

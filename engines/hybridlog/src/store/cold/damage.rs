@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use ferrokit_engine::{Error, ErrorKind, Result};
 use ferrokit_primitives::lock;
 
-use super::answers::ColdValue;
+use super::answers::{ChainRecord, ColdValue};
 use crate::address::LogicalAddress;
 use crate::disk::damaged::DamagedRecord;
 use crate::disk::image::read_record;
@@ -39,12 +39,20 @@ impl ColdValue {
     }
 }
 
+impl ChainRecord {
+    /// Stands for a damaged record whose key is certain.
+    pub(super) fn lost(record: DamagedRecord, error: &Error) -> Self {
+        let value = ColdValue::lost(record.physical, error).filter(|_| !record.was_empty());
+        Self { physical: record.physical, key: record.key, value }
+    }
+}
+
 impl Tiers {
     /// Examines the record whose read has failed with `error`.
     ///
     /// # Errors
     /// `error`, unless a second read shows damage too; `Io`.
-    pub(super) async fn examine(
+    pub(in crate::store) async fn examine(
         &self,
         address: LogicalAddress,
         error: &Error,

@@ -1,20 +1,26 @@
 //! Cold reads: reading records that are not in memory.
 //!
 //! This module serves an operation's cold requests (see [`answers`]). It follows each chain record
-//! by record, and tries the read cache before the segments. The first reads of all requests run
-//! concurrently. For a single request, a thread that may block reads synchronously.
+//! by record, and tries the read cache before the segments. A key that its chain lacks is looked up
+//! in the [cold index](index). The first reads of all requests run concurrently.
+//! For a single request, a thread that may block reads synchronously.
 
 pub(crate) mod answers;
 pub(crate) mod damage;
+pub(crate) mod index;
+mod indexed_reads;
 pub(crate) mod read_lengths;
 
 use ferrokit_engine::{Error, Op, Result, may_block};
 
-use self::answers::{ChainRecord, ColdAnswers, ColdKey, ColdRequest, ColdValue};
+use self::answers::{ChainRecord, ColdAnswers, ColdRequest, ColdValue, KeyRequest};
+use self::index::{Bounds, Generation};
 use self::read_lengths::READ_BYTES_MIN;
 use crate::address::LogicalAddress;
 use crate::disk::damaged::DamagedRecord;
 use crate::disk::image::{self, StoredRecord};
+use crate::disk::runs::ReadMode;
+use crate::epoch::Guard;
 use crate::keyspaces::owner_of;
 use crate::log::record::Copied;
 use crate::primitive::Ordering;
@@ -36,15 +42,6 @@ enum Fetched {
 
 type Parsed<'b> = (StoredRecord<'b>, Option<&'b [u8]>);
 
-/// How bytes come from a device.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ReadMode {
-    /// On the calling thread, which has nothing else to wait for.
-    Now,
-    /// Asynchronously, so that reads overlap.
-    Await,
-}
-
 /// A record read that has been started.
 enum StartedRead {
     /// From the read cache.
@@ -59,6 +56,25 @@ impl Tiers {
     /// Begins to read the record at `address`.
     fn begin_read(&self, address: LogicalAddress, how: ReadMode) -> StartedRead {
         self.begin_read_of(address, READ_BYTES_MIN, how)
+    }
+
+    /// Begins to read the next record of a chain, unless the chain ends there.
+    fn begin_read_within(
+        &self,
+        bounds: Bounds,
+        address: LogicalAddress,
+        how: ReadMode,
+    ) -> StartedRead {
+        if address >= bounds.hot_begin { self.begin_read(address, how) } else { StartedRead::Gone }
+    }
+
+    /// Begins to read the record at `address`, which probably belongs to a physical keyspace.
+    fn begin_read_in(&self, physical: u64, address: LogicalAddress, how: ReadMode) -> StartedRead {
+        let len = match owner_of(physical) {
+            Some(_) => PIECE_BYTES + READ_BYTES_MIN,
+            None => self.read_lengths.first_read(physical),
+        };
+        self.begin_read_of(address, len, how)
     }
 
     /// Begins to read the record at `address`, which probably has at most `len` bytes.
@@ -183,7 +199,9 @@ impl Store {
         let mut records = Vec::with_capacity(requests.len());
         for request in requests {
             match request {
-                ColdRequest::Key { .. } | ColdRequest::Chain { .. } => records.push(request),
+                ColdRequest::Key(_) | ColdRequest::Chain { .. } | ColdRequest::Positions(_) => {
+                    records.push(request);
+                }
                 ColdRequest::Whole { physical, manifest } => {
                     self.read_long_value(physical, manifest, answers).await?
                 }
@@ -196,7 +214,7 @@ impl Store {
         self.read_records(records, answers).await
     }
 
-    /// Serves the cold requests for keys and chains.
+    /// Serves the cold requests for keys, chains and positions.
     ///
     /// # Errors
     /// `Corruption`, `Io`.
@@ -211,15 +229,12 @@ impl Store {
         while requests.len() > 0 {
             // Start all first reads before waiting for any.
             let begun = requests.by_ref().take(READS_AT_A_TIME).map(|request| {
-                let read = match request {
-                    ColdRequest::Key { start, physical, .. } if owner_of(physical).is_some() => {
-                        tiers.begin_read_of(start, PIECE_BYTES + READ_BYTES_MIN, how)
+                let read = match &request {
+                    ColdRequest::Key(key) if key.start != LogicalAddress::NULL => {
+                        tiers.begin_read_in(key.physical, key.start, how)
                     }
-                    ColdRequest::Key { start, physical, .. } => {
-                        tiers.begin_read_of(start, tiers.read_lengths.first_read(physical), how)
-                    }
-                    ColdRequest::Chain { start, .. } => tiers.begin_read(start, how),
-                    ColdRequest::Whole { .. } | ColdRequest::Pieces { .. } => StartedRead::Gone,
+                    ColdRequest::Chain { start, .. } => tiers.begin_read(*start, how),
+                    _ => StartedRead::Gone,
                 };
                 (request, read)
             });
@@ -236,101 +251,119 @@ impl Store {
         answers: &mut ColdAnswers,
     ) -> Result<()> {
         let caches_pieces = begun.len() <= CACHED_PIECES_MAX;
+        let mut beyond_chains = Vec::new();
         for (request, first) in begun {
+            let read = ChainRead { first, how, caches_pieces };
             match request {
-                ColdRequest::Key { start, begin, physical, key } => {
-                    let chain = Chain { start, begin, first, how, caches_pieces };
-                    self.read_key(tiers, chain, physical, key, answers).await?;
+                ColdRequest::Key(request) => {
+                    beyond_chains.extend(self.read_key(tiers, request, read, answers).await?);
                 }
-                ColdRequest::Chain { start, begin } => {
-                    let chain = Chain { start, begin, first, how, caches_pieces };
-                    self.read_chain(tiers, chain, answers).await?;
+                ColdRequest::Chain { start, bounds } => {
+                    self.read_chain(tiers, start, bounds, read, answers).await?;
+                }
+                ColdRequest::Positions(request) => {
+                    Box::pin(self.read_positions(tiers, request, answers)).await?;
                 }
                 // `serve_requests` handles these.
                 ColdRequest::Whole { .. } | ColdRequest::Pieces { .. } => {}
             }
         }
-        Ok(())
+        if beyond_chains.is_empty() {
+            return Ok(());
+        }
+        Box::pin(self.read_indexed_keys(tiers, beyond_chains, how, caches_pieces, answers)).await
     }
 
-    /// Follows the cold part of a chain through the read cache, and appends the key's value to
-    /// `out`. Never waits. Returns `None` if the cache cannot answer, `Some(None)` if the key is
-    /// absent.
+    /// Looks for a key in the read cache, and appends its value to `out`. Never waits. Returns
+    /// `None` if the cache cannot answer, `Some(None)` if the key is absent.
     pub(crate) fn read_cached(
         &self,
         cold: &Cold<'_>,
         name: &Name<'_>,
+        guard: &Guard<'_>,
         out: &mut Vec<u8>,
     ) -> Option<Option<Copied>> {
-        let tiers = self.tiers.as_ref()?;
-        let cache = tiers.read_cache.as_ref()?;
         let mut address = cold.address;
-        while address >= cold.begin {
-            // `Ok` for the key's own record; `Err` with the next address for any other.
-            let seen = cache.get(address, |record, _| {
-                let header = record.header;
-                let is_named = record.physical == name.physical && record.key == name.key;
-                if !is_named || header.is_removed() {
-                    return Err(header.previous());
-                }
-                let value_len = record.value.len();
-                let expire_at = record.expire_at;
-                if header.is_tombstone() {
-                    return Ok(Some(None));
-                }
-                // An expired key must be removed, which needs a full cold answer.
-                Ok((!self.is_expired(expire_at)).then(|| {
-                    out.extend_from_slice(record.value);
-                    Some(Copied { value_len, expire_at, is_long: header.is_long() })
-                }))
-            })?;
-            match seen {
-                Ok(None) => return None,
-                Ok(Some(answer)) => {
-                    tiers.counters.read_cache_hits.0.fetch_add(1, Ordering::Relaxed);
-                    return Some(answer);
-                }
-                Err(previous) => address = previous,
+        while address >= cold.bounds.hot_begin {
+            match self.read_cached_record(address, name, out)? {
+                Cached::OfKey(answer) => return Some(answer),
+                Cached::Other { previous } => address = previous,
             }
         }
-        // If `begin` has moved, compaction may have copied the record to the tail, unseen by this
-        // search.
-        (self.log.begin() == cold.begin).then_some(None)
+        let may_have_key = |it: &&Generation| it.file.filter.may_have(name.indexed());
+        let generation = self.cold_index.load(guard).filter(|_| cold.bounds.needs_cold_index());
+        let Some(generation) = generation.filter(may_have_key) else {
+            // If `begin` has moved, compaction may have copied the record to the tail, unseen by
+            // this search.
+            return (self.log.begin() == cold.bounds.begin).then_some(None);
+        };
+        let hint = generation.hint(name.hash);
+        match self.read_cached_record(hint.filter(|it| *it >= cold.bounds.begin)?, name, out)? {
+            Cached::OfKey(answer) => Some(answer),
+            Cached::Other { .. } => None,
+        }
     }
 
+    /// Returns `None` if the cache lacks the record, or if that is the key's and has expired: its
+    /// removal needs a full cold answer.
+    fn read_cached_record(
+        &self,
+        address: LogicalAddress,
+        name: &Name<'_>,
+        out: &mut Vec<u8>,
+    ) -> Option<Cached> {
+        let tiers = self.tiers.as_ref()?;
+        let cached = tiers.read_cache.as_ref()?.get(address, |record, _| {
+            let StoredRecord { header, physical, key, value, expire_at, .. } = *record;
+            if physical != name.physical || key != name.key || header.is_removed() {
+                return Some(Cached::Other { previous: header.previous() });
+            }
+            if header.is_tombstone() {
+                return Some(Cached::OfKey(None));
+            }
+            (!self.is_expired(expire_at)).then(|| {
+                out.extend_from_slice(value);
+                let copied =
+                    Copied { value_len: value.len(), expire_at, is_long: header.is_long() };
+                Cached::OfKey(Some(copied))
+            })
+        })??;
+        if matches!(cached, Cached::OfKey(_)) {
+            tiers.counters.read_cache_hits.0.fetch_add(1, Ordering::Relaxed);
+        }
+        Some(cached)
+    }
+
+    /// Searches the cold part of a key's chain. Returns the request if the cold index has to answer.
     async fn read_key(
         &self,
         tiers: &Tiers,
-        chain: Chain,
-        physical: u64,
-        key: Box<[u8]>,
+        request: KeyRequest,
+        read: ChainRead,
         answers: &mut ColdAnswers,
-    ) -> Result<()> {
-        let Chain { start, begin, first, how, caches_pieces } = chain;
+    ) -> Result<Option<KeyRequest>> {
+        let ChainRead { first, how, caches_pieces } = read;
+        let KeyRequest { start, bounds, physical, .. } = request;
         let mut address = start;
         let mut started = first;
-        while address >= begin {
+        while address >= bounds.hot_begin {
             let fetched = tiers.finish_read(address, started, how).await;
             address = match tiers.parse(address, &fetched) {
-                Ok(None) => return Ok(()),
+                Ok(None) => return Ok(None),
                 Ok(Some((record, read))) => {
                     if let Some(bytes) = read {
                         tiers.note_read(address, record.physical, bytes, caches_pieces);
                     }
                     let previous = record.header.previous();
-                    if record.physical == physical
-                        && record.key == &*key
-                        && !record.header.is_removed()
-                    {
+                    if request.is_for(record.physical, record.key) && !record.header.is_removed() {
                         let link = if address == start { previous } else { start };
-                        let value = ColdValue::of(&record);
-                        answers.add_key(start, ColdKey { physical, key, address, value, link });
-                        return Ok(());
+                        answers.add_key(request, address, ColdValue::of(&record), link);
+                        return Ok(None);
                     }
                     previous
                 }
                 Err(error) => {
-                    let is_named = |it: &DamagedRecord| it.physical == physical && it.key == *key;
+                    let is_named = |it: &DamagedRecord| request.is_for(it.physical, &it.key);
                     match Box::pin(tiers.examine(address, &error)).await? {
                         Some(it)
                             if it.is_proven() && (!is_named(&it) || it.header.is_removed()) =>
@@ -343,74 +376,81 @@ impl Store {
                             if !record.as_ref().is_some_and(is_named) {
                                 answers.add_cut(start, error);
                             }
-                            answers.add_key(
-                                start,
-                                ColdKey { physical, key, address, value, link: start },
-                            );
-                            return Ok(());
+                            answers.add_key(request, address, value, start);
+                            return Ok(None);
                         }
                     }
                 }
             };
-            started =
-                if address >= begin { tiers.begin_read(address, how) } else { StartedRead::Gone };
+            started = tiers.begin_read_within(bounds, address, how);
         }
-        // If `begin` has moved, compaction may have copied the record to the tail, unseen by this
-        // search.
-        if self.log.begin() == begin {
-            let address = LogicalAddress::NULL;
-            answers.add_key(start, ColdKey { physical, key, address, value: None, link: start });
+        if bounds.needs_cold_index() {
+            return Ok(Some(request));
         }
-        Ok(())
+        self.answer_absent(request, answers);
+        Ok(None)
+    }
+
+    /// Gives no answer if `begin` has moved: compaction may have copied the record to the tail,
+    /// unseen by the search.
+    fn answer_absent(&self, request: KeyRequest, answers: &mut ColdAnswers) {
+        if self.log.begin() == request.bounds.begin {
+            let link = request.start;
+            answers.add_key(request, LogicalAddress::NULL, None, link);
+        }
     }
 
     async fn read_chain(
         &self,
         tiers: &Tiers,
-        chain: Chain,
+        start: LogicalAddress,
+        bounds: Bounds,
+        read: ChainRead,
         answers: &mut ColdAnswers,
     ) -> Result<()> {
-        let Chain { start, begin, first, how, .. } = chain;
+        let ChainRead { first, how, .. } = read;
         let mut address = start;
         let mut started = first;
         let mut records = Vec::new();
-        while address >= begin {
+        while address >= bounds.hot_begin {
             let fetched = tiers.finish_read(address, started, how).await;
             let (header, record) = match tiers.parse(address, &fetched) {
                 Ok(None) => return Ok(()),
-                Ok(Some((it, _))) => {
-                    let value = ColdValue::of(&it);
-                    (it.header, ChainRecord { physical: it.physical, key: it.key.to_vec(), value })
-                }
+                Ok(Some((it, _))) => (it.header, ChainRecord::of(&it)),
                 Err(error) => {
                     let examined = Box::pin(tiers.examine(address, &error)).await?;
                     let Some(it) = examined.filter(DamagedRecord::is_proven) else {
                         answers.add_cut(start, error);
                         break;
                     };
-                    let value = ColdValue::lost(it.physical, &error).filter(|_| !it.was_empty());
-                    (it.header, ChainRecord { physical: it.physical, key: it.key, value })
+                    (it.header, ChainRecord::lost(it, &error))
                 }
             };
             if !header.is_removed() {
                 records.push(record);
             }
             address = header.previous();
-            started =
-                if address >= begin { tiers.begin_read(address, how) } else { StartedRead::Gone };
+            started = tiers.begin_read_within(bounds, address, how);
         }
-        if self.log.begin() == begin {
-            answers.add_chain(start, records);
+        if self.log.begin() == bounds.begin {
+            answers.add_chain(start, bounds, records);
         }
         Ok(())
     }
 }
 
-/// The cold part of a chain, of which the first record is being read.
-struct Chain {
-    start: LogicalAddress,
-    begin: LogicalAddress,
+/// The reading of a chain's cold part, of which the first record is under way.
+struct ChainRead {
     first: StartedRead,
     how: ReadMode,
     caches_pieces: bool,
+}
+
+/// A record in the read cache.
+enum Cached {
+    /// It has the key's value, or is its tombstone.
+    OfKey(Option<Copied>),
+    Other {
+        previous: LogicalAddress,
+    },
 }

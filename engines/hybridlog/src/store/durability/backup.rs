@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 1. Take a checkpoint that begins after the request. Keep its segments.
-//! 2. Hard-link the index file and the full segments, or copy them if that fails. Copy the
+//! 2. Hard-link the index files and the full segments, or copy them if that fails. Copy the
 //!    segment of the last page, since both engines go on writing to it.
 //! 3. Write the checkpoint's facts. No log is needed.
 //! 4. Sync all files.
@@ -27,6 +27,7 @@ use super::checkpointer::Checkpointer;
 use super::recovery::LOG_DIRECTORY;
 use super::syncs::Syncs;
 use crate::disk::checkpoint_file::{CURRENT, Current, Facts, end_records, index_name};
+use crate::disk::cold_index_file;
 use crate::engine::HybridLogEngine;
 use crate::store::Store;
 use crate::store::tiers::Tiers;
@@ -77,7 +78,7 @@ enum Stage {
 /// The remaining work of a backup. Each part is empty once it is done.
 struct Copying {
     checkpoint: Arc<Checkpoint>,
-    index: Option<FileCopy>,
+    indexes: Vec<FileCopy>,
     segments: VecDeque<u64>,
     pages: Option<PagesCopy>,
     lacks_facts: bool,
@@ -228,45 +229,49 @@ fn is_waited_for(request: &Arc<Request>) -> bool {
 
 fn begin_copying(tiers: &Tiers, directory: &str, checkpoint: Arc<Checkpoint>) -> Result<Copying> {
     let facts = &checkpoint.facts;
-    let info = CheckpointInfo { sequence: None, bytes: 0, written_bytes: 0, files: 2 };
+    let info = CheckpointInfo { sequence: None, bytes: 0, written_bytes: 0, files: 1 };
     let segments = (facts.begin_page..facts.end_page).map(|page| tiers.segments.segment_of(page));
     let mut segments: Vec<u64> = segments.collect();
     segments.dedup();
+    let hot_index = index_name(facts.index);
+    let cold_index = facts.cold_index_number().map(cold_index_file::file_name);
     let mut copying = Copying {
         checkpoint,
-        index: None,
+        indexes: Vec::new(),
         segments: segments.into(),
         pages: None,
         lacks_facts: true,
         syncs: Syncs::default(),
         info,
     };
-    // Link the index at once: the next checkpoint may remove its file.
-    copying.link_index(tiers, directory)?;
+    // Link the indexes at once: the next checkpoint may remove their files.
+    for name in std::iter::once(hot_index).chain(cold_index) {
+        copying.link_index(tiers, directory, &name)?;
+    }
     Ok(copying)
 }
 
 impl Copying {
-    fn link_index(&mut self, tiers: &Tiers, directory: &str) -> Result<()> {
+    fn link_index(&mut self, tiers: &Tiers, directory: &str, name: &str) -> Result<()> {
         let fs = &tiers.host.fs;
-        let name = index_name(self.checkpoint.facts.index);
-        let path = join(&tiers.config.directory, &name);
-        let copy = join(directory, &name);
+        let path = join(&tiers.config.directory, name);
+        let copy = join(directory, name);
         let from = fs.open(&path, OpenMode::Read)?;
         let len = from.len()?;
+        self.info.files += 1;
         self.info.bytes += len;
         if !try_link(&**fs, &path, &copy)? {
             self.info.written_bytes += len;
-            self.index = Some(FileCopy { from, to: create_anew(&**fs, &copy)?, at: 0, len });
+            self.indexes.push(FileCopy { from, to: create_anew(&**fs, &copy)?, at: 0, len });
         }
         Ok(())
     }
 
     fn step(&mut self, tiers: &Tiers, directory: &str) -> Result<Progress> {
-        if let Some(copy) = &mut self.index {
+        if let Some(copy) = self.indexes.last_mut() {
             if !copy.step()? {
                 self.syncs.push(copy.to.sync_all());
-                self.index = None;
+                self.indexes.pop();
             }
         } else if let Some(copy) = &mut self.pages {
             let Some(copied) = copy.step(tiers)? else { return Ok(Progress::Idle) };

@@ -68,6 +68,8 @@ pub(super) struct IndexFile {
     pub(super) scan_from: u64,
     /// Whether it may have shared buckets. Recovery has to copy the later records of those.
     pub(super) is_shared: bool,
+    /// How often a bucket had been tidied. Recovery would lack the room that later tidying made.
+    pub(super) tidied_buckets: u64,
 }
 
 impl IndexFile {
@@ -85,6 +87,7 @@ impl IndexFile {
         !self.is_shared
             && table.shared_buckets() == 0
             && self.primaries == table.primaries()
+            && self.tidied_buckets == table.tidied_buckets()
             && scanned <= limit
     }
 }
@@ -128,6 +131,7 @@ impl RunningCheckpoint {
         let tail_page = store.while_paused("checkpoint", || store.log.tail_page())?;
         let facts = Facts {
             begin_page: store.log.begin_page(),
+            cold_index: store.cold_index.facts(),
             ..Facts::empty(tiers.segments.layout(), store.hash_seed, store.index.tag_bits())
         };
         let number = Checkpoint::number_after(current);
@@ -146,6 +150,7 @@ impl RunningCheckpoint {
                     bytes: shape.bytes(),
                     scan_from: tail_page,
                     is_shared: table.was_shared(),
+                    tidied_buckets: table.tidied_buckets(),
                 };
                 let writer = shape.write(&*tiers.host.fs, &tiers.config.directory, number)?;
                 (index, Phase::CopyIndex(IndexCopy { table, shape, writer, next_bucket: 0 }))

@@ -14,6 +14,7 @@ use ferrokit_storage::{LogPosition, Progress, ReserveLoan};
 
 use super::checkpoint::{Checkpoint, RunningCheckpoint};
 use crate::disk::checkpoint_file::{file_name, index_name};
+use crate::disk::cold_index_file;
 use crate::disk::partitions_file::{self, PartitionNames};
 use crate::key_list::LISTED_KEY_BYTES;
 use crate::log::Span;
@@ -91,6 +92,11 @@ impl Checkpointer {
     /// The pages of the current checkpoint.
     pub(crate) fn pages(&self) -> Range<u64> {
         self.current.as_ref().map_or(0..0, |it| it.facts.begin_page..it.facts.end_page)
+    }
+
+    /// The cold index that the current checkpoint names.
+    pub(crate) fn cold_index_number(&self) -> Option<u64> {
+        self.current.as_ref()?.facts.cold_index_number()
     }
 
     /// Whether a checkpoint is being taken.
@@ -218,6 +224,11 @@ impl Checkpointer {
         let remove = |name: &str| tiers.host.fs.remove_file(&join(&tiers.config.directory, name));
         if older.index.number != checkpoint.index.number {
             remove(&index_name(older.index.number))?;
+        }
+        if let Some(number) = older.facts.cold_index_number()
+            && Some(number) != checkpoint.facts.cold_index_number()
+        {
+            remove(&cold_index_file::file_name(number))?;
         }
         remove(&file_name(older.number))
     }

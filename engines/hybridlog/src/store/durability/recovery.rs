@@ -19,12 +19,13 @@ use super::checkpointer::Checkpointer;
 use crate::address::LogicalAddress;
 use crate::config::{HybridLogConfig, MAX_BATCH_BYTES, MAX_BATCH_OPS};
 use crate::disk::checkpoint_file::{self, Current, Facts, IndexShape, Records};
+use crate::disk::cold_index_file::{self, ColdIndexFile};
 use crate::disk::damaged::DamagedRecord;
 use crate::disk::image::{StoredRecord, load_page, read_record};
 use crate::disk::packed::{Packing, read_key};
 use crate::disk::place::{Objects, Places};
-use crate::disk::seed_file;
 use crate::disk::segment::{self, Layout, Segments};
+use crate::disk::{seed_file, sorter};
 use crate::epoch::{Epochs, SLOTS};
 use crate::index::HashIndex;
 use crate::index::entry::TagBits;
@@ -111,9 +112,14 @@ impl Store {
         let InitialState { config, facts, table, segments, checkpoint } = beginning;
         let config = &config;
         let epochs = Arc::new(Epochs::new(SLOTS));
+        let engine = facts.layout.engine;
+        let open_cold_index =
+            |it| ColdIndexFile::open(&**fs, directory, it, engine, config.filter_bytes_max());
+        let cold_index = facts.cold_index.map(open_cold_index).transpose()?;
         // A quarter of the frames stays free for new writes.
-        let frames = config.frames_beside(table.bytes()) as u64;
-        let loaded = (frames * 3 / 4).min(facts.end_page - facts.begin_page);
+        let cold_index_bytes = cold_index.as_ref().map_or(0, ColdIndexFile::memory_bytes);
+        let frames = config.frames_beside(table.bytes() + cold_index_bytes) as u64;
+        let loaded = (frames * 3 / 4).min(facts.end_page - facts.hot_begin_page());
         let head = (facts.end_page - loaded).max(first_loaded);
         let span = Span { begin: facts.begin_page, head, tail: facts.end_page };
         let (buckets, buckets_max) = config.buckets();
@@ -131,6 +137,7 @@ impl Store {
         let tiers = Tiers::new(host, config, segments, &facts)?;
         let seed = facts.hash_seed;
         let store = Self::of(&host.env, config, seed, span, index, keyspaces, epochs, Some(tiers))?;
+        store.cold_index.publish(cold_index, config.read_cache_bytes());
         store.long_values.set_keys(&facts.long_keys);
         store.collect_before_page.store(facts.collect_before_page, Ordering::Relaxed);
         if let Some(damaged) = store.load_pages(head, facts.end_page)? {
@@ -140,7 +147,9 @@ impl Store {
         }
         // Needed even if the checkpoint has its own index: writes went on while that was copied.
         let unindexed = match checkpoint {
-            Some(_) => store.index_pages(facts.scan_from.max(facts.begin_page)..facts.end_page)?,
+            Some(_) => {
+                store.index_pages(facts.scan_from.max(facts.hot_begin_page())..facts.end_page)?
+            }
             None => Unindexed::new(),
         };
         store.index.allow_sharing(&store.epochs.enter());
@@ -239,7 +248,7 @@ impl Store {
                         unindexed.entry(page).or_default().push(address);
                         return Ok(());
                     }
-                    let begin = self.log.begin();
+                    let begin = self.hot_begin();
                     let (slot, head) = table.find_or_create(name.hash, Access::Shared, begin)?;
                     if head.address() < address && !slot.exchange(head, head.with_address(address))
                     {
@@ -276,7 +285,7 @@ impl Store {
                             let latched = found.record.latch().ok_or(Interrupt::Again)?;
                             return self.relocate(&found, latched, &plan, Purpose::Write);
                         }
-                        Lookup::Cold(cold) => Some((cold.slot, cold.head)),
+                        Lookup::Cold(cold) => cold.entry,
                         Lookup::Absent(place) => place,
                     };
                     self.insert(table, place, &name, &plan, None)?.map(drop).ok_or(Interrupt::Again)
@@ -360,6 +369,7 @@ impl Store {
         let fs = &tiers.host.fs;
         let directory = tiers.config.directory.as_str();
         let segments = tiers.segments.numbers();
+        let cold_index = self.cold_index.facts().map(|facts| facts.number);
         for entry in fs.list(directory)? {
             let name = &entry.name;
             let is_left = |number: Option<u64>, kept: Option<u64>| {
@@ -368,6 +378,8 @@ impl Store {
             if segment::number_of(name).is_some_and(|number| !segments.contains(&number))
                 || is_left(checkpoint_file::number_of(name), kept.map(|kept| kept.0))
                 || is_left(checkpoint_file::index_of(name), kept.map(|kept| kept.1))
+                || is_left(cold_index_file::number_of(name), cold_index)
+                || name == sorter::NAME
             {
                 fs.remove_file(&join(directory, &entry.name))?;
             }
@@ -449,6 +461,7 @@ fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result
         bytes: shape.bytes(),
         scan_from: facts.scan_from,
         is_shared: table.was_shared(),
+        tidied_buckets: 0,
     };
     let layout = facts.layout;
     let tier = open_objects(host, &config, layout)?;

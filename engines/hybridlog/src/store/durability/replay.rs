@@ -26,6 +26,7 @@ impl Store {
     /// Applies the changes of a record one by one: no other thread has the store yet. Blocking is
     /// safe, because replayed writes free frames themselves.
     pub(super) fn replay_record(&self, changes: &[Change<'_>]) -> Result<()> {
+        self.check_many_samples();
         changes.iter().try_for_each(|change| self.replay_change(*change))
     }
 

@@ -7,6 +7,7 @@
 use ferrokit_engine::Usage;
 
 use crate::address::LogicalAddress;
+use crate::disk::image::StoredRecord;
 use crate::keyspaces::{PhysicalKeyspace, UsageCounter};
 use crate::log::record::{Blueprint, Latched};
 use crate::primitive::{AtomicU64, CachePadded, Ordering};
@@ -29,7 +30,7 @@ pub(crate) struct Census {
 }
 
 #[inline]
-pub(super) fn entry_bytes(key_len: usize, stored: Stored<'_>) -> u64 {
+fn entry_bytes(key_len: usize, stored: Stored<'_>) -> u64 {
     let manifest = stored.is_long.then(|| Manifest::parse(stored.bytes).ok()).flatten();
     ENTRY_BYTES + (key_len + manifest.map_or(stored.bytes.len(), |manifest| manifest.len)) as u64
 }
@@ -39,6 +40,10 @@ pub(super) fn latched_bytes(latched: &Latched<'_>) -> Option<u64> {
     let manifest = if latched.is_long() { Manifest::of(latched).ok().flatten() } else { None };
     let len = manifest.map_or(latched.value_len(), |it| it.len);
     (!latched.is_tombstone()).then_some(ENTRY_BYTES + (latched.key_len() + len) as u64)
+}
+
+pub(super) fn stored_bytes(record: &StoredRecord<'_>) -> u64 {
+    entry_bytes(record.key.len(), Stored { bytes: record.value, is_long: record.header.is_long() })
 }
 
 pub(super) fn cold_bytes(answer: &ColdKey) -> Option<u64> {

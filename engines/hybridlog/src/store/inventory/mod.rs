@@ -4,7 +4,6 @@
 //! compaction drops next, and the keys that stay get their second chance at the tail.
 
 pub(crate) mod census;
-mod listing;
 
 use std::ops::Range;
 
@@ -13,20 +12,23 @@ use ferrokit_engine::{
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use self::listing::{Listed, Listing};
-use super::cold::answers::{ColdAnswers, ColdRequest};
+use super::cold::answers::ColdAnswers;
+use super::listing::{Listed, Listing, Selection, Stretch};
 use super::operations::chain::Lookup;
-use super::tiers::stalled;
-use super::{Name, Store, shown_expiry};
+use super::{Store, shown_expiry};
 use crate::address::LogicalAddress;
 use crate::engine::HybridLogEngine;
 use crate::epoch::Guard;
 use crate::index::table::Access;
-use crate::interrupt::{Attempt, Gathered, Interrupt};
+use crate::interrupt::{Attempt, Gathered};
 use crate::primitive::Ordering;
 
 /// The records of one step. Operations pause for about 0.1 ms while so many are counted.
 const STEP_RECORDS: usize = 512;
+/// A step passes at most so many records for each one that it may list.
+const PASSED_PER_LISTED: usize = 4;
+/// The bytes that one step reads from disk, unless its first record is longer.
+const READ_BYTES: usize = 64 << 10;
 /// From the first walk on, compaction begins at this much garbage. So the space that a cache takes
 /// stays near its limit.
 const GARBAGE_PERCENT_WHEN_EVICTING: u64 = 25;
@@ -68,13 +70,15 @@ impl Store {
             })?;
         }
         let uncounted = self.census.uncounted();
-        let listing = self.list(uncounted.clone(), STEP_RECORDS).await?;
+        let (listing, stretch) = self.list_all(uncounted.clone(), STEP_RECORDS).await?;
         // In the pause, no write can fall between the look at a record and its counting.
         let count = self.retry("count", |answers| {
             self.while_paused("count", || {
                 // Another caller may have taken this step.
                 if self.census.uncounted() == uncounted {
-                    self.attempt("count", |guard| self.count_listed(guard, answers, &listing))?;
+                    self.attempt("count", |guard| {
+                        self.count_listed(guard, answers, &listing, &stretch)
+                    })?;
                     self.census.set_uncounted(listing.next..uncounted.end);
                 }
                 Ok(self.census.uncounted().is_empty())
@@ -89,14 +93,14 @@ impl Store {
         guard: &Guard<'_>,
         answers: &ColdAnswers,
         listing: &Listing,
+        stretch: &Stretch,
     ) -> Attempt<()> {
         let keyspaces = self.keyspaces.load_paused(guard);
         let mut live = Vec::new();
         let mut gathered = Gathered::default();
         for (listed, key) in listing.iter() {
             if let Some(physical) = keyspaces.by_id(listed.physical) {
-                let bytes =
-                    self.live_bytes(guard, answers, listed, &self.name(listed.physical, key));
+                let bytes = self.live_bytes(guard, answers, (listed, key), stretch);
                 live.push((physical, gathered.add(bytes)?.flatten()));
             }
         }
@@ -110,23 +114,37 @@ impl Store {
         &self,
         guard: &Guard<'_>,
         answers: &ColdAnswers,
-        listed: &Listed,
-        name: &Name<'_>,
+        (listed, key): (&Listed, &[u8]),
+        stretch: &Stretch,
     ) -> Attempt<Option<u64>> {
-        Ok(match self.find(self.table_for(name, guard)?, name, Access::Mover)? {
+        let name = self.name(listed.physical, key);
+        let cold = match self.find(self.table_for(&name, guard)?, &name, Access::Mover)? {
             Lookup::Found(found) if found.address == listed.address => {
-                found.record.latch().as_ref().and_then(census::latched_bytes)
+                return Ok(found.record.latch().as_ref().and_then(census::latched_bytes));
             }
-            Lookup::Cold(cold) if cold.address == listed.address && listed.cold_bytes.is_some() => {
-                listed.cold_bytes
+            Lookup::Cold(cold)
+                if stretch.dead.is_newest(listed.address, &cold, &name, answers)? =>
+            {
+                cold
             }
-            Lookup::Cold(cold) if cold.address >= listed.address => {
-                let request = || Interrupt::Cold(vec![ColdRequest::key(&cold, name)]);
-                let newest = answers.key(cold.address, name).ok_or_else(request)?;
-                census::cold_bytes(newest).filter(|_| newest.address == listed.address)
-            }
-            _ => None,
+            _ => return Ok(None),
+        };
+        Ok(match stretch.stored(listed) {
+            Some(record) => Some(census::stored_bytes(&record)),
+            None => census::cold_bytes(answers.require(&cold, &name)?),
         })
+    }
+
+    /// Lists up to `records_max` records of all keyspaces.
+    async fn list_all(
+        &self,
+        addresses: Range<LogicalAddress>,
+        records_max: usize,
+    ) -> Result<(Listing, Stretch)> {
+        let effort_max = (records_max * PASSED_PER_LISTED).max(STEP_RECORDS);
+        let selection = Selection { physical: None, has_replaced: false, records_max, effort_max };
+        let mut stretch = Stretch::reading(READ_BYTES);
+        Ok((self.list(addresses, &selection, &mut stretch).await?, stretch))
     }
 
     async fn walk(
@@ -137,7 +155,7 @@ impl Store {
     ) -> Result<Option<SweepCursor>> {
         let round =
             if cursor.is_start() { self.begin_round()? } else { self.rest_of_round(cursor)? };
-        let listing = self.list(round.clone(), budget).await?;
+        let (listing, stretch) = self.list_all(round.clone(), budget).await?;
         let candidates = self.run("walk", |guard, answers| {
             let keyspaces = self.keyspaces.load(guard)?;
             let mut candidates = Vec::with_capacity(budget);
@@ -151,9 +169,8 @@ impl Store {
                     continue;
                 };
                 // A record that has come from the disk does not show that it was replaced.
-                if listed.cold_bytes.is_some() || listed.address < self.opened_at {
-                    let bytes =
-                        self.live_bytes(guard, answers, listed, &self.name(listed.physical, key));
+                if stretch.stored(listed).is_some() || listed.address < self.opened_at {
+                    let bytes = self.live_bytes(guard, answers, (listed, key), &stretch);
                     if gathered.add(bytes)?.flatten().is_none() {
                         continue;
                     }
@@ -172,10 +189,7 @@ impl Store {
 
     fn begin_round(&self) -> Result<Range<LogicalAddress>> {
         self.garbage_percent.fetch_min(GARBAGE_PERCENT_WHEN_EVICTING, Ordering::Relaxed);
-        let round = self.log.begin()..self.log.tail();
-        // All records of the round are written once the current epoch is safe.
-        self.epochs.wait_safe(self.epochs.bump()).map_err(|_| stalled())?;
-        Ok(round)
+        self.written_addresses()
     }
 
     /// A cursor has a checksum, because only the address of a record may be read.

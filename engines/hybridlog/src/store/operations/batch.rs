@@ -19,9 +19,8 @@ use ferrokit_engine::{
 };
 use smallvec::SmallVec;
 
-use super::chain::{Found, Lookup};
+use super::chain::{Cold, Found, Lookup};
 use super::edit::{PreparedEdit, PreparedEdits};
-use super::key_lists::is_counted;
 use super::long::Unlinked;
 use super::write::{NewValue, Outcome, tombstone};
 use crate::address::LogicalAddress;
@@ -35,6 +34,7 @@ use crate::keyspaces::PhysicalKeyspace;
 use crate::log::Purpose;
 use crate::log::record::{Born, End, Latched, Record};
 use crate::store::cold::answers::{ColdAnswers, ColdKey, ColdRequest};
+use crate::store::counting::Presence;
 use crate::store::{Name, Store};
 
 /// The writes of a batch. A few take no allocation.
@@ -71,27 +71,13 @@ enum Old<'g> {
     Nothing,
     /// Its record in memory, latched.
     Record(Found<'g>, Latched<'g>),
-    /// The chain continues on disk. `existed` is a guess unless there is a cold answer.
+    /// It may be on disk. `existed` is a guess unless there is a cold answer.
     Cold {
         existed: bool,
         /// The cold answer for the key, if it was read.
         answer: Option<&'g ColdKey>,
-        /// Whether the chain belongs to another tag, in a shared bucket.
-        is_shared: bool,
+        cold: Cold<'g>,
     },
-}
-
-impl Old<'_> {
-    /// Whether the keyspace's count includes the key. A guess for a cold key that was not read.
-    fn is_counted(&self, write: &Planned<'_>, physical: &PhysicalKeyspace) -> bool {
-        match self {
-            Self::Nothing => false,
-            Self::Record(_, latched) => !latched.is_tombstone(),
-            Self::Cold { answer, is_shared, .. } => {
-                is_counted(physical, &write.name, *answer, !(write.put.is_some() && *is_shared))
-            }
-        }
-    }
 }
 
 /// A batch and its options.
@@ -360,7 +346,7 @@ impl Store {
         // under way could be logged before the batch, and take effect after it.
         let (slot, tag) = loop {
             let found = match write.put.is_some() || self.journal().is_some() {
-                true => Some(table.find_or_create(hash, Access::Holder, self.log.begin())?),
+                true => Some(table.find_or_create(hash, Access::Holder, self.hot_begin())?),
                 false => table.find(hash, Access::Holder)?,
             };
             let Some(found) = found else { return Ok(None) };
@@ -370,7 +356,10 @@ impl Store {
         };
         let plan = match write.put {
             Some(value) => self.blueprint_after(&write.name, &value, old_len),
-            None if self.tiers.is_none() || slot.load().address() == LogicalAddress::NULL => {
+            None if self.tiers.is_none() => return Ok(None),
+            None if slot.load().address() == LogicalAddress::NULL
+                && !self.bounds().needs_cold_index() =>
+            {
                 return Ok(None);
             }
             // An older record of the key may be on disk.
@@ -415,7 +404,7 @@ impl Store {
                         // A write that was under way has ended meanwhile.
                     }
                     Lookup::Cold(cold) => {
-                        let answer = answers.key(cold.address, &write.name);
+                        let answer = answers.key(&cold, &write.name);
                         let is_expired = |answer: &ColdKey| {
                             answer.value.as_ref().is_some_and(|it| self.is_expired(it.expire_at))
                         };
@@ -434,8 +423,7 @@ impl Store {
                             answer.value.as_ref().is_some_and(|it| !self.is_expired(it.expire_at))
                         };
                         let existed = answer.is_none_or(is_live);
-                        let is_shared = cold.is_shared();
-                        break Old::Cold { existed, answer, is_shared };
+                        break Old::Cold { existed, answer, cold };
                     }
                 }
             };
@@ -485,7 +473,7 @@ impl Store {
     /// Links a new record, and ends the one that it replaces.
     fn link_one(&self, write: &Planned<'_>, prepared: Option<Prepared<'_>>, old: Old<'_>) {
         let physical = write.physical;
-        let was_counted = old.is_counted(write, physical);
+        let was_counted = self.was_counted(write, &old);
         match (prepared, old) {
             (Some(new), old) => {
                 let counted = match &old {
@@ -517,6 +505,23 @@ impl Store {
             }
             (None, Old::Record(found, latched)) => self.remove(&found, latched, physical),
             (None, _) => {}
+        }
+    }
+
+    /// Whether the keyspace's count includes the key. A guess for a cold key that was not read.
+    fn was_counted(&self, write: &Planned<'_>, old: &Old<'_>) -> bool {
+        let Planned { name, physical, .. } = write;
+        match old {
+            Old::Nothing => false,
+            Old::Record(_, latched) => !latched.is_tombstone(),
+            Old::Cold { cold, answer, .. } => {
+                let presence = match write.put {
+                    Some(_) => Presence::before_put(physical, name, cold, *answer),
+                    None => Presence::before_delete(physical, name, cold, *answer),
+                };
+                self.note_if_guessed(presence, physical, name, cold);
+                presence.is_counted
+            }
         }
     }
 

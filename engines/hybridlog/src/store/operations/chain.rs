@@ -7,8 +7,9 @@
 //! Any search unlinks the dead records that it passes. A dead record's own link never changes, so
 //! no live record is lost behind it (Harris, DISC 2001).
 //!
-//! A chain ends at the first address before the log's `begin`. From the first address before the
-//! log's `head` on, the chain is *cold*: it is on disk, where no record is unlinked.
+//! A chain ends at the first address before the *hot begin*: the log's `begin`, unless the
+//! [cold index](crate::store::cold::index) has taken over older records. From the first address
+//! before the log's `head` on, the chain is *cold*: it is on disk, where no record is unlinked.
 
 use ferrokit_engine::{CommitTicket, Result};
 
@@ -24,6 +25,7 @@ use crate::keyspaces::PhysicalKeyspace;
 use crate::log::Purpose;
 use crate::log::record::{Blueprint, Born, End, Latched, Record};
 use crate::store::cold::answers::ColdKey;
+use crate::store::cold::index::Bounds;
 use crate::store::{Name, Store};
 
 /// A key's record, and its position in the chain.
@@ -39,36 +41,43 @@ pub(crate) struct Found<'g> {
 
 /// Where a key's first record in memory is linked.
 #[derive(Clone, Copy)]
-pub(crate) struct Place<'g> {
-    pub(crate) table: &'g Table,
-    pub(crate) hash: KeyHash,
-    pub(crate) slot: Slot<'g>,
-    pub(crate) head: Entry,
+struct Place<'g> {
+    table: &'g Table,
+    hash: KeyHash,
+    slot: Slot<'g>,
+    head: Entry,
 }
 
-/// The part of a chain that is not in memory, where the key may be.
+/// Where a key may be that is not in memory: in the cold part of its chain, or in the cold index.
+#[derive(Clone, Copy)]
 pub(crate) struct Cold<'g> {
     table: &'g Table,
     hash: KeyHash,
-    pub(crate) slot: Slot<'g>,
-    /// The index entry as the search read it.
-    pub(crate) head: Entry,
-    /// Where the cold part begins.
+    /// The index entry as the search read it, if there is one.
+    pub(crate) entry: Option<(Slot<'g>, Entry)>,
+    /// Where the cold part of the chain begins; null if there is none.
     pub(crate) address: LogicalAddress,
-    /// The log's `begin` at the time of the search.
-    pub(crate) begin: LogicalAddress,
+    /// The bounds at the time of the search.
+    pub(crate) bounds: Bounds,
 }
 
-impl<'g> Cold<'g> {
-    /// Where a newer record of the key is linked.
-    pub(crate) fn place(&self) -> Place<'g> {
-        Place { table: self.table, hash: self.hash, slot: self.slot, head: self.head }
+impl Cold<'_> {
+    /// Whether the key's tag has a chain of its own on disk. That is most likely the key's.
+    pub(crate) fn has_own_chain(&self) -> bool {
+        self.address != LogicalAddress::NULL
+            && self.entry.is_some_and(|(_, head)| head.tag() == self.hash.tag())
     }
 
-    /// Whether the key's tag shares the chain of another tag. Such a chain is no sign that the key
-    /// exists.
-    pub(crate) fn is_shared(&self) -> bool {
-        self.head.tag() != self.hash.tag()
+    pub(crate) fn is_in_shared_bucket(&self) -> bool {
+        self.table.is_shared(self.hash)
+    }
+
+    /// Whether no record has been linked to the chain since the search.
+    pub(crate) fn is_unchanged(&self) -> bool {
+        match self.entry {
+            Some((slot, head)) => slot.load() == head,
+            None => matches!(self.table.find(self.hash, Access::Shared), Ok(None)),
+        }
     }
 }
 
@@ -111,8 +120,10 @@ impl Store {
     ) -> Attempt<Lookup<'g>> {
         #[cfg(all(test, not(loom)))]
         crate::store::races::pause();
-        let Some((slot, head)) = entry else { return Ok(Lookup::Absent(None)) };
-        match self.found_at_head(slot, head, name) {
+        if entry.is_none() && !self.cold_index.may_have_keys() {
+            return Ok(Lookup::Absent(None));
+        }
+        match entry.and_then(|(slot, head)| self.found_at_head(slot, head, name)) {
             Some(found) => Ok(Lookup::Found(found)),
             None => self.find_in_chain(table, name, access),
         }
@@ -146,11 +157,16 @@ impl Store {
         // The newest replaced record for which the search was begun anew.
         let mut replaced = LogicalAddress::NULL;
         'anew: loop {
-            // Read `begin` before the entry. If compaction moves a record after this, its old
-            // address still counts as part of the chain.
-            let begin = self.log.begin();
+            let bounds = self.bounds();
+            let beyond_chain = |entry| match bounds.needs_cold_index() {
+                true => {
+                    let address = LogicalAddress::NULL;
+                    Lookup::Cold(Cold { table, hash: name.hash, entry, address, bounds })
+                }
+                false => Lookup::Absent(entry),
+            };
             let Some((slot, mut head)) = table.find(name.hash, access)? else {
-                return Ok(Lookup::Absent(None));
+                return Ok(beyond_chain(None));
             };
             #[cfg(all(test, not(loom)))]
             crate::store::races::pause();
@@ -182,11 +198,11 @@ impl Store {
                 } else if predecessor.is_some() {
                     self.unlink(predecessor, address, header.previous());
                 } else {
-                    let next = live_address(header.previous(), begin);
+                    let next = live_address(header.previous(), bounds.hot_begin);
                     if slot.exchange(head, head.with_address(next)) {
                         head = head.with_address(next);
                         if head == Entry::FREE {
-                            return Ok(Lookup::Absent(None));
+                            return Ok(beyond_chain(None));
                         }
                     }
                 }
@@ -199,15 +215,15 @@ impl Store {
             {
                 continue 'anew;
             }
-            if address >= begin {
+            if address >= bounds.hot_begin {
                 if self.tiers.is_none() {
                     // Compaction has dropped the page meanwhile.
                     return Err(Interrupt::Again);
                 }
-                let hash = name.hash;
-                return Ok(Lookup::Cold(Cold { table, hash, slot, head, address, begin }));
+                let entry = Some((slot, head));
+                return Ok(Lookup::Cold(Cold { table, hash: name.hash, entry, address, bounds }));
             }
-            return Ok(Lookup::Absent(Some((slot, head))));
+            return Ok(beyond_chain(Some((slot, head))));
         }
     }
 
@@ -391,7 +407,7 @@ impl Store {
         if found.predecessor.is_some() {
             self.unlink(found.predecessor, found.address, previous);
         } else if end == End::Removed {
-            let next = live_address(previous, self.log.begin());
+            let next = live_address(previous, self.hot_begin());
             // If this fails, the chain has a new head, and a later search unlinks the record.
             let _ = found.slot.exchange(found.head, found.head.with_address(next));
         }
@@ -464,7 +480,7 @@ impl Store {
     ///
     /// # Errors
     /// `NoFrames`; those of `append`.
-    pub(crate) fn insert_at(
+    fn insert_at(
         &self,
         place: &Place<'_>,
         previous: LogicalAddress,
@@ -473,7 +489,7 @@ impl Store {
         append: Option<&Append<'_>>,
     ) -> Attempt<Option<CommitTicket>> {
         let Place { table, hash, slot, head } = *place;
-        let publish = |address| table.publish((slot, head), hash, address, self.log.begin());
+        let publish = |address| table.publish((slot, head), hash, address, self.hot_begin());
         if let Some(append) = append {
             let linked = self.link(head.address(), plan, purpose, publish, append)?;
             let Some((mut new, ticket)) = linked else { return Ok(None) };
@@ -501,9 +517,48 @@ impl Store {
         plan: &Blueprint<'_>,
         append: Option<&Append<'_>>,
     ) -> Attempt<Option<CommitTicket>> {
-        let (slot, head) = self.entry_for_absent(table, place, name)?;
-        let place = Place { table, hash: name.hash, slot, head };
-        let inserted = self.insert_at(&place, head.address(), plan, Purpose::Write, append);
+        self.insert_first(table, name.hash, place, plan, Purpose::Write, append)
+    }
+
+    /// Links a record for a key whose older record may be on disk. `link` is from the cold answer,
+    /// if there is one. Returns `None` if the chain has changed.
+    ///
+    /// # Errors
+    /// As [`insert`](Self::insert).
+    pub(crate) fn insert_over(
+        &self,
+        cold: &Cold<'_>,
+        link: Option<LogicalAddress>,
+        plan: &Blueprint<'_>,
+        purpose: Purpose,
+        append: Option<&Append<'_>>,
+    ) -> Attempt<Option<CommitTicket>> {
+        let Cold { table, hash, entry, address, .. } = *cold;
+        match (entry, link) {
+            // The new record skips the key's old one, if that is the head.
+            (Some((slot, head)), Some(link))
+                if head.address() == address && address != LogicalAddress::NULL =>
+            {
+                self.insert_at(&Place { table, hash, slot, head }, link, plan, purpose, append)
+            }
+            _ => self.insert_first(table, hash, entry, plan, purpose, append),
+        }
+    }
+
+    /// Links a record in front of the chain that a search has found, or begins a chain with it.
+    #[inline]
+    fn insert_first(
+        &self,
+        table: &Table,
+        hash: KeyHash,
+        entry: Option<(Slot<'_>, Entry)>,
+        plan: &Blueprint<'_>,
+        purpose: Purpose,
+        append: Option<&Append<'_>>,
+    ) -> Attempt<Option<CommitTicket>> {
+        let (slot, head) = self.entry_for_absent(table, entry, hash)?;
+        let place = Place { table, hash, slot, head };
+        let inserted = self.insert_at(&place, head.address(), plan, purpose, append);
         if inserted.is_err() && head.address() == LogicalAddress::NULL {
             // Do not leave an entry without a record.
             let _ = slot.exchange(head, Entry::FREE);
@@ -521,12 +576,12 @@ impl Store {
         &self,
         table: &'g Table,
         place: Option<(Slot<'g>, Entry)>,
-        name: &Name<'_>,
+        hash: KeyHash,
     ) -> Attempt<(Slot<'g>, Entry)> {
         if let Some(place) = place {
             return Ok(place);
         }
-        let (slot, head) = table.find_or_create(name.hash, Access::Shared, self.log.begin())?;
+        let (slot, head) = table.find_or_create(hash, Access::Shared, self.hot_begin())?;
         if head.address() == LogicalAddress::NULL {
             Ok((slot, head))
         } else {
@@ -548,7 +603,7 @@ impl Store {
 /// Lets the index follow chains when it grows.
 impl Chains for Store {
     fn begin(&self) -> LogicalAddress {
-        self.log.begin()
+        self.hot_begin()
     }
 
     fn head(&self) -> LogicalAddress {
@@ -563,7 +618,7 @@ impl Chains for Store {
         let record = self.log.record(address);
         let header = record.header();
         Node {
-            hash_low: self.name_of(record, &mut Scratch::take()).hash.low(),
+            hash: self.name_of(record, &mut Scratch::take()).hash,
             previous: header.previous(),
             is_dead: header.is_dead(),
         }

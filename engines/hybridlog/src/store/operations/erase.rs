@@ -10,8 +10,8 @@
 use ferrokit_engine::CommitTicket;
 
 use super::chain::{Append, Cold, Found};
-use super::key_lists::{is_counted, with_listing};
-use super::write::{Outcome, WriteTarget, behind, tombstone};
+use super::key_lists::with_listing;
+use super::write::{Outcome, WriteTarget, tombstone};
 use crate::address::LogicalAddress;
 use crate::index::entry::Entry;
 use crate::index::table::Slot;
@@ -20,6 +20,7 @@ use crate::keyspaces::PhysicalKeyspace;
 use crate::log::Purpose;
 use crate::log::record::{End, Latched};
 use crate::store::cold::answers::ColdKey;
+use crate::store::counting::Presence;
 use crate::store::{Name, Store};
 
 /// The cold chain that a new tombstone is linked in front of.
@@ -108,7 +109,7 @@ impl Store {
                 let ticket = CommitTicket::at(journal.log().end().0, target.intent.durability);
                 return Ok(Outcome { existed: false, ticket });
             }
-            let (slot, head) = self.entry_for_absent(target.table, place, &target.name)?;
+            let (slot, head) = self.entry_for_absent(target.table, place, target.name.hash)?;
             let plan = tombstone(&target.name);
             let publish = |address| slot.exchange(head, head.with_address(address));
             let linked = self.link(head.address(), &plan, Purpose::Removal, publish, append);
@@ -132,7 +133,7 @@ impl Store {
     ) -> Attempt<Outcome> {
         self.with_append_of_delete(target, |append| {
             let name = &target.name;
-            let old = target.answers.key(cold.address, name);
+            let old = target.answers.key(cold, name);
             let before = Before { cold, link, old };
             let ticket = self.erase_over_logged(name, target.physical, &before, append)?;
             Outcome::linked(ticket, existed)
@@ -149,13 +150,14 @@ impl Store {
         append: Option<&Append<'_>>,
     ) -> Attempt<Option<CommitTicket>> {
         let Before { cold, link, old } = *before;
-        let previous = behind(cold, link);
         let plan = tombstone(name);
-        let was_counted = is_counted(physical, name, old, true);
+        let presence = Presence::before_delete(physical, name, cold, old);
+        let was_counted = presence.is_counted;
         let ticket = with_listing(physical, name, Some(false), append, |append| {
-            self.insert_at(&cold.place(), previous, &plan, Purpose::Removal, append)
+            self.insert_over(cold, link, &plan, Purpose::Removal, append)
         })?;
         if ticket.is_some() {
+            self.note_if_guessed(presence, physical, name, cold);
             self.count_cold_dead(name, old, !was_counted, plan.words());
             self.census.exchange(physical, self.census.of_cold(old), None);
             if was_counted {
@@ -187,7 +189,7 @@ impl Store {
         link: LogicalAddress,
     ) -> Attempt<Outcome> {
         self.with_append_of_expiry(target.intent.keyspace, &target.name, |append| {
-            let old = target.answers.key(cold.address, &target.name);
+            let old = target.answers.key(cold, &target.name);
             let before = Before { cold, link: Some(link), old };
             self.erase_over_logged(&target.name, target.physical, &before, append)
         })?;

@@ -28,7 +28,7 @@ use crate::journal::Change;
 use crate::keyspaces::PhysicalKeyspace;
 use crate::log::record::{Latched, Record};
 use crate::primitive::Ordering;
-use crate::store::cold::answers::{ColdAnswers, ColdKey, ColdRequest};
+use crate::store::cold::answers::{ColdAnswers, ColdKey};
 use crate::store::tiers::Tiers;
 use crate::store::upkeep::more_if;
 use crate::store::{Name, Store};
@@ -248,9 +248,7 @@ impl Store {
                 self.expire_found(&Expired { keyspace, physical, name: &name }, &found)?
             }
             Lookup::Cold(cold) => {
-                let Some(record) = answers.key(cold.address, &name) else {
-                    return Err(Interrupt::Cold(vec![ColdRequest::key(&cold, &name)]));
-                };
+                let record = answers.require(&cold, &name)?;
                 if !record.value.as_ref().is_some_and(|it| self.is_expired(it.expire_at)) {
                     return Ok(());
                 }

@@ -1,19 +1,15 @@
-//! How operations keep the [`KeyList`](crate::key_list::KeyList)s, and the counts of keys.
+//! How operations keep the [`KeyList`](crate::key_list::KeyList)s.
 
-use ferrokit_engine::{CommitTicket, Entry, KeyspaceId, Op, Result};
+use ferrokit_engine::{CommitTicket, KeyspaceId, Result};
 
 use super::chain::Append;
-use super::sweep::LongValuesSwept;
+use crate::disk::cold_index_file::IndexedKey;
 use crate::epoch::Guard;
-use crate::key_list::{ListState, ListedKey, StoreKeys};
-use crate::keyspaces::PhysicalKeyspace;
+use crate::key_list::{ListedKey, StoreKeys};
+use crate::keyspaces::{Guessed, PhysicalKeyspace};
 use crate::log::record::Record;
-use crate::store::cold::answers::ColdKey;
-use crate::store::cold::damage::is_damage;
 use crate::store::{Name, Store};
 
-/// The keys that one step of a recount visits.
-const RECOUNTED_PER_STEP: usize = 256;
 /// An index that has grown has about so many keys in a bucket.
 const KEYS_PER_BUCKET: u64 = 3;
 
@@ -21,21 +17,10 @@ impl Name<'_> {
     pub(crate) fn listed(&self) -> ListedKey {
         ListedKey::new(self.hash, self.key)
     }
-}
 
-/// Whether the keyspace's count includes a key whose chain is on disk. An expired key counts until
-/// it is removed. Without a cold answer and a list, the result is `guess`.
-pub(super) fn is_counted(
-    physical: &PhysicalKeyspace,
-    name: &Name<'_>,
-    old: Option<&ColdKey>,
-    guess: bool,
-) -> bool {
-    let listed = || physical.list().is_on().then(|| physical.list().contains(name.listed()))?;
-    old.map(|old| old.value.is_some()).or_else(listed).unwrap_or_else(|| {
-        physical.note_guessed();
-        guess
-    })
+    pub(crate) fn indexed(&self) -> IndexedKey {
+        IndexedKey::new(self.listed(), self.physical)
+    }
 }
 
 /// Calls `write` with an `append` that also tells the list whether the key is present, unless that
@@ -81,6 +66,7 @@ impl Store {
             let listed = physical.list().drop_keys();
             if physical.is_guessed() {
                 physical.raise_entries(listed);
+                self.guesses.forget(physical, Guessed::Uncheckable);
             }
         }
     }
@@ -115,13 +101,16 @@ impl Store {
     ///
     /// # Errors
     /// `Busy` if an operation does not end.
-    pub(super) fn advance_list(&self, keyspace: KeyspaceId) -> Result<()> {
+    pub(in crate::store) fn advance_list(&self, keyspace: KeyspaceId) -> Result<()> {
         self.while_paused("sweep", || {
             let guard = self.epochs.enter();
             let keyspaces = self.keyspaces.load_paused(&guard);
             let physical = keyspaces.of(keyspace)?;
             if !self.lacks_list(&guard, physical) {
-                physical.list().complete().into_iter().for_each(|keys| physical.set_entries(keys));
+                if let Some(keys) = physical.list().complete() {
+                    physical.set_entries(keys);
+                    self.guesses.forget(physical, Guessed::Never);
+                }
             } else if physical.entries() == 0 && !physical.is_guessed() {
                 physical.list().restore(&[]);
             } else {
@@ -129,50 +118,5 @@ impl Store {
             }
             Ok(())
         })?
-    }
-
-    /// Returns the number of keys in a keyspace, including expired keys that are still stored. The
-    /// count reveals clears and swaps, so their ticket comes with it.
-    ///
-    /// Callers take 0 to mean that there is no key. So a guess of 0 is checked by a sweep, which
-    /// corrects the count.
-    ///
-    /// # Errors
-    /// `InvalidArgument` for an unknown keyspace; those of a sweep.
-    pub(crate) fn keyspace_entries(&self, keyspace: KeyspaceId) -> Op<'_, (u64, CommitTicket)> {
-        let look = move || {
-            self.run("keyspace_len", move |guard, _| {
-                let keyspaces = self.keyspaces.load(guard)?;
-                let physical = keyspaces.of(keyspace)?;
-                let entries = physical.entries();
-                let doubt =
-                    (entries == 0 && physical.is_guessed()).then(|| physical.list().state());
-                Ok(((entries, keyspaces.ticket()), doubt))
-            })
-        };
-        if let Op::Ready(Ok((count, None))) = look() {
-            return Op::ok(count);
-        }
-        Op::pending(async move {
-            let mut visit = |_: &[u8], _: Entry<'_>| {};
-            loop {
-                match look().await? {
-                    (count, None | Some(ListState::Complete)) => return Ok(count),
-                    (_, Some(ListState::Dropped | ListState::Learned)) => {
-                        self.advance_list(keyspace)?;
-                    }
-                    ((_, ticket), Some(ListState::Learning(cursor))) => {
-                        let values = LongValuesSwept::Empty;
-                        let sweep =
-                            self.sweep(values, keyspace, cursor, RECOUNTED_PER_STEP, &mut visit);
-                        match sweep.await {
-                            // A key may lie behind the damage.
-                            Err(error) if is_damage(&error) => return Ok((1, ticket)),
-                            swept => swept?,
-                        };
-                    }
-                }
-            }
-        })
     }
 }

@@ -8,7 +8,7 @@
 //! | [`write`](mod@write), [`update`], [`erase`] | put and delete; read-modify-write; tombstones |
 //! | [`batch`] | writes that become visible together |
 //! | [`sweep`] | visiting all keys |
-//! | [`key_lists`] | the lists of the keys of small keyspaces; counting keys |
+//! | [`key_lists`] | the lists of the keys of small keyspaces |
 //! | [`long`] | values that are longer than a record |
 //! | [`expiry`] | removing the expired keys that an operation meets |
 //! | [`scratch`] | buffers that each thread reuses |

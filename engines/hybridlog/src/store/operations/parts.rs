@@ -135,7 +135,7 @@ impl Store {
         }
         let copied = self.long_parts(read, Manifest::parse(stored)?, copied.expire_at, out);
         // Even a missing piece is no error if the key has changed meanwhile.
-        if cold.slot.load() == cold.head { copied } else { Err(Interrupt::Again) }
+        if cold.is_unchanged() { copied } else { Err(Interrupt::Again) }
     }
 
     fn long_parts(

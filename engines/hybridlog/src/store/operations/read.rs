@@ -137,9 +137,9 @@ impl Store {
         answers: &ColdAnswers,
         out: &mut Vec<u8>,
     ) -> Attempt<Option<Copied>> {
-        let Some(answer) = answers.key(cold.address, name) else {
+        let Some(answer) = answers.key(cold, name) else {
             let request = || Interrupt::Cold(vec![ColdRequest::key(cold, name)]);
-            return self.read_cached(cold, name, out).ok_or_else(request);
+            return self.read_cached(cold, name, guard, out).ok_or_else(request);
         };
         let live = answer.value.as_ref().filter(|it| !self.is_expired(it.expire_at));
         if answer.value.is_some() && live.is_none() {

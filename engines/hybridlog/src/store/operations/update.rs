@@ -144,9 +144,7 @@ impl Store {
             Update::Put { .. } | Update::Delete if existed => {
                 self.erase_over(target, cold, Some(answer.link), true)
             }
-            Update::Put { .. } | Update::Delete => {
-                self.log_absence(target, Some((cold.slot, cold.head)))
-            }
+            Update::Put { .. } | Update::Delete => self.log_absence(target, cold.entry),
         }
     }
 

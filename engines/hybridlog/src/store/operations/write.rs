@@ -10,7 +10,7 @@ use ferrokit_engine::{
 };
 
 use super::chain::{Append, Cold, Found, Lookup};
-use super::key_lists::{is_counted, with_listing};
+use super::key_lists::with_listing;
 use super::long::readers::Subscription;
 use super::long::{Unlinked, lost};
 use crate::address::LogicalAddress;
@@ -23,6 +23,7 @@ use crate::keyspaces::{KeyspaceMap, PhysicalKeyspace};
 use crate::log::Purpose;
 use crate::log::record::{Blueprint, Latched};
 use crate::store::cold::answers::{ColdAnswers, ColdKey, ColdRequest};
+use crate::store::counting::Presence;
 use crate::store::{Name, Store, shown_expiry};
 
 /// A value that fills less than one part in so many of a record's room moves to a smaller record.
@@ -152,9 +153,7 @@ impl<'g> WriteTarget<'g> {
 
     /// Returns the key's cold answer. Interrupts with a cold request if there is none.
     pub(crate) fn answer_for(&self, cold: &Cold<'_>) -> Attempt<&'g ColdKey> {
-        self.answers
-            .key(cold.address, &self.name)
-            .ok_or_else(|| Interrupt::Cold(vec![ColdRequest::key(cold, &self.name)]))
+        self.answers.require(cold, &self.name)
     }
 }
 
@@ -322,8 +321,8 @@ impl Store {
             (self.is_live(answer), Some(answer.link))
         } else {
             // A blind write. A record on disk with the same tag is most likely of this key.
-            let link = target.answers.key(cold.address, &target.name).map(|answer| answer.link);
-            (!cold.is_shared(), link)
+            let link = target.answers.key(cold, &target.name).map(|answer| answer.link);
+            (cold.has_own_chain(), link)
         };
         self.put_over(target, cold, link, value, existed)
     }
@@ -337,14 +336,15 @@ impl Store {
         value: NewValue<'_>,
         existed: bool,
     ) -> Attempt<Outcome> {
-        let previous = behind(cold, link);
-        let old = target.answers.key(cold.address, &target.name);
-        let was_counted = is_counted(target.physical, &target.name, old, !cold.is_shared());
+        let old = target.answers.key(cold, &target.name);
+        let presence = Presence::before_put(target.physical, &target.name, cold, old);
+        let was_counted = presence.is_counted;
         // A guess may be wrong, and a list that is being learned must not miss the key.
         self.with_append_of_put(target, value, true, |append| {
             let plan = value.blueprint(&target.name);
-            let ticket = self.insert_at(&cold.place(), previous, &plan, Purpose::Write, append)?;
+            let ticket = self.insert_over(cold, link, &plan, Purpose::Write, append)?;
             if ticket.is_some() {
+                self.note_if_guessed(presence, target.physical, &target.name, cold);
                 self.count_cold_dead(&target.name, old, !was_counted, plan.words());
                 self.census.exchange(
                     target.physical,
@@ -385,7 +385,7 @@ impl Store {
                         return self.expire_cold_first(target, &cold, answer.link);
                     }
                     if answer.value.is_none() {
-                        return self.log_absence(target, Some((cold.slot, cold.head)));
+                        return self.log_absence(target, cold.entry);
                     }
                     (self.is_live(answer), Some(answer.link))
                 } else {
@@ -549,15 +549,6 @@ impl Store {
             self.want_growth(guard);
         }
         self.index.help_grow_a_little(self, guard);
-    }
-}
-
-/// Returns the address that a new record links to. That is the chain's head, unless the head is the
-/// key's old record on disk, which is skipped.
-pub(crate) fn behind(cold: &Cold<'_>, link: Option<LogicalAddress>) -> LogicalAddress {
-    match link {
-        Some(link) if cold.head.address() == cold.address => link,
-        _ => cold.head.address(),
     }
 }
 

@@ -7,7 +7,7 @@ use ferrokit_engine::{CommitTicket, Durability, KeyspaceId, Result};
 
 use super::survey;
 use crate::journal::Change;
-use crate::keyspaces::PhysicalKeyspace;
+use crate::keyspaces::{Guessed, PhysicalKeyspace};
 use crate::log::RESERVED_FRAMES;
 use crate::primitive::Ordering;
 use crate::store::Store;
@@ -34,6 +34,7 @@ impl Store {
         let Some(old) = old else { return Ok(ticket) };
         self.census.drop_keyspace(&old);
         old.list().drop_keys();
+        self.guesses.forget(&old, Guessed::Never);
         // Without a directory, nothing would measure the garbage later.
         let is_unmeasured = self.tiers.is_none() && !old.is_in_partition();
         if is_unmeasured || self.adds_enough_garbage(&old) {

@@ -11,7 +11,7 @@ use crate::interrupt::{Attempt, Interrupt};
 use crate::keyspaces::owner_of;
 use crate::log::Purpose;
 use crate::store::Store;
-use crate::store::cold::answers::{ColdAnswers, ColdRequest};
+use crate::store::cold::answers::ColdAnswers;
 use crate::store::operations::chain::Lookup;
 use crate::store::operations::long::lost;
 use crate::store::operations::write::{Stored, blueprint};
@@ -67,8 +67,7 @@ impl Store {
                 return found.record.latch().map(|_| true).ok_or(Interrupt::Again);
             }
         };
-        let request = || Interrupt::Cold(vec![ColdRequest::key(&cold, &name)]);
-        let newest = answers.key(cold.address, &name).ok_or_else(request)?.address;
+        let newest = answers.require(&cold, &name)?.address;
         if newest != address || !self.keyspaces.load(guard)?.has_records_of(record.physical) {
             return Ok(newest >= address);
         }
@@ -79,7 +78,7 @@ impl Store {
         }
         let marker = lost::marker(error);
         let plan = blueprint(&name, Stored { bytes: &marker, is_long: true }, 0, marker.len());
-        self.insert_at(&cold.place(), cold.head.address(), &plan, Purpose::Compaction, None)?
+        self.insert_over(&cold, None, &plan, Purpose::Compaction, None)?
             .map(|_| true)
             .ok_or(Interrupt::Again)
     }
@@ -95,7 +94,7 @@ impl Store {
         let table = self.table_for(&name, guard)?;
         let place = match self.find(table, &name, Access::Shared)? {
             Lookup::Found(_) => return Ok(()),
-            Lookup::Cold(cold) => Some((cold.slot, cold.head)),
+            Lookup::Cold(cold) => cold.entry,
             Lookup::Absent(place) => place,
         };
         let plan = blueprint(&name, Stored { bytes: marker, is_long: true }, 0, marker.len());

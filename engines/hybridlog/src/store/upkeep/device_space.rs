@@ -270,6 +270,7 @@ impl Store {
     /// `refusal` if there is no job to wait for; `Poisoned`, `Closed`.
     pub(crate) async fn wait_for_device_space(&self, refusal: Error) -> Result<()> {
         let Some(DiskStore { tiers, .. }) = self.on_disk() else { return Err(refusal) };
+        self.sweeps.end_holds();
         let request = tiers.job.device_space.add();
         tiers.job.wake();
         tiers.wait_until(|| Ok(tiers.job.device_space.is_served(request).then_some(()))).await

@@ -9,9 +9,10 @@
 
 use std::time::Duration;
 
-use ferrokit_engine::{Error, Result};
+use ferrokit_engine::{Error, Result, block_on};
 use ferrokit_storage::Progress;
 
+use super::alarm::Alarm;
 use super::cleared_garbage::ClearedGarbage;
 use super::device_space::GARBAGE_PERCENT_WHEN_SHORT;
 use super::migration::Migration;
@@ -24,10 +25,12 @@ use crate::interrupt::{Attempt, Interrupt};
 use crate::log::{Purpose, Span};
 use crate::primitive::{AtomicU64, Ordering};
 use crate::store::Store;
-use crate::store::cold::answers::{ColdAnswers, ColdKey, ColdRequest, ColdValue};
+use crate::store::cold::answers::{ColdAnswers, ColdKey, ColdValue};
 use crate::store::cold::damage::is_damage;
+use crate::store::cold::index::DeadRecords;
 use crate::store::operations::chain::Lookup;
 use crate::store::operations::expiry::Expired;
+use crate::store::operations::sweep::running::PageClaim;
 use crate::store::operations::write::{Stored, blueprint};
 use crate::store::tiers::Tiers;
 
@@ -37,6 +40,8 @@ const MIN_PAGES: u64 = 4;
 const BEHIND_PERCENT: u64 = 4;
 /// The pause after damage has halted the compaction. Keys may be written again meanwhile.
 const HALT_TIME: Duration = Duration::from_secs(60);
+/// While a sweep holds the oldest page, compaction looks again after this time.
+const HOLD_CHECK: Duration = Duration::from_secs(10);
 
 /// The task that compacts the disk. It works in *rounds*: a round goes through the pages that
 /// existed when it began.
@@ -55,6 +60,9 @@ pub(super) struct DiskCompaction {
     halt: Option<(u64, Duration, Error)>,
     /// An erasure waits for the pages before this one.
     pub(super) required_before: u64,
+    /// A merge of the cold index needs the pages from this one on.
+    pub(super) allowed_before: u64,
+    alarm: Alarm,
     dead: UnmetWords,
     expired: UnmetWords,
 }
@@ -131,6 +139,9 @@ impl DiskCompaction {
         if store.index.is_growth_paused() {
             return Ok(Progress::Idle);
         }
+        if store.log.begin_page() < self.required_before {
+            store.sweeps.end_holds();
+        }
         let tail = store.log.tail_page();
         let written = tail.saturating_sub(self.paced_page.replace(tail).unwrap_or(tail));
         if !self.is_due(disk, is_short) {
@@ -154,7 +165,7 @@ impl DiskCompaction {
     }
 
     /// Compacts the oldest page, and adds the words that it copies to `all_moved_words`. Returns
-    /// `Idle` if the page has yet to come from the object tier.
+    /// `Idle` if the page is held, or has yet to come from the object tier.
     fn compact_oldest(
         &mut self,
         disk: DiskStore<'_>,
@@ -163,6 +174,12 @@ impl DiskCompaction {
     ) -> Result<Progress> {
         let DiskStore { store, tiers, .. } = disk;
         let page = store.log.begin_page();
+        if page >= self.allowed_before {
+            return Ok(Progress::Idle);
+        }
+        let Some(_claim) = store.claim_page(tiers, page, &mut self.alarm) else {
+            return Ok(Progress::Idle);
+        };
         if page >= store.log.head_page() {
             tiers.paging.exclude_from_cache(page);
             // While the page is mutable, a put could revive a tombstone that compaction has passed.
@@ -171,6 +188,7 @@ impl DiskCompaction {
         let Some(bytes) = migration.page_to_compact(tiers, page)? else {
             return Ok(Progress::Idle);
         };
+        let dead = block_on(store.dead_records(store.log.begin()..store.log.page_start(page + 1)))?;
         let mut at = 0;
         let mut moved_words = 0;
         let mut expired_words = 0;
@@ -183,7 +201,7 @@ impl DiskCompaction {
             if store.is_expired(record.expire_at) {
                 expired_words += record.size_bytes as u64 / 8;
             }
-            if store.keep(tiers, &record, address)? {
+            if store.keep(tiers, &record, address, &dead)? {
                 moved_words += record.size_bytes as u64 / 8;
             }
             at += record.size_bytes;
@@ -258,6 +276,20 @@ impl DiskCompaction {
 }
 
 impl Store {
+    /// Claims the oldest page for compaction. If a sweep holds it, the job is woken later.
+    pub(super) fn claim_page(
+        &self,
+        tiers: &Tiers,
+        page: u64,
+        alarm: &mut Alarm,
+    ) -> Option<PageClaim<'_>> {
+        let claim = self.sweeps.claim(page, self.clock.monotonic());
+        if claim.is_none() {
+            alarm.set(tiers, HOLD_CHECK);
+        }
+        claim
+    }
+
     /// Moves a record of the oldest page to the tail if its key has no newer one and has not
     /// expired. Returns whether it was moved.
     fn keep(
@@ -265,16 +297,20 @@ impl Store {
         tiers: &Tiers,
         record: &StoredRecord<'_>,
         address: LogicalAddress,
+        dead: &DeadRecords,
     ) -> Result<bool> {
         // A tombstone in the oldest page has no older record to hide.
         if record.header.is_removed() || record.header.is_tombstone() {
+            return Ok(false);
+        }
+        if dead.successor_of(address).is_some() {
             return Ok(false);
         }
         self.run_in_job(tiers, "compaction", |guard, answers| {
             if !self.keyspaces.load(guard)?.has_records_of(record.physical) {
                 return Ok(false);
             }
-            self.try_keep(guard, record, address, answers)
+            self.try_keep(guard, record, address, dead, answers)
         })
     }
 
@@ -283,6 +319,7 @@ impl Store {
         guard: &crate::epoch::Guard<'_>,
         record: &StoredRecord<'_>,
         address: LogicalAddress,
+        dead: &DeadRecords,
         answers: &ColdAnswers,
     ) -> Attempt<bool> {
         let name = self.name(record.physical, record.key);
@@ -298,13 +335,8 @@ impl Store {
                 return found.record.latch().map(|_| false).ok_or(Interrupt::Again);
             }
         };
-        if cold.address != address {
-            let Some(newest) = answers.key(cold.address, &name) else {
-                return Err(Interrupt::Cold(vec![ColdRequest::key(&cold, &name)]));
-            };
-            if newest.address != address {
-                return Ok(false);
-            }
+        if !dead.is_newest(address, &cold, &name, answers)? {
+            return Ok(false);
         }
         if self.is_expired(record.expire_at) {
             // The removal is logged. Otherwise recovery would bring the record back, and a clock
@@ -325,8 +357,7 @@ impl Store {
         let stored = Stored { bytes: record.value, is_long: record.header.is_long() };
         let plan = blueprint(&name, stored, record.expire_at, record.value.len());
         let keyspaces = self.keyspaces.load(guard)?;
-        let previous = cold.head.address();
-        match self.insert_at(&cold.place(), previous, &plan, Purpose::Compaction, None)? {
+        match self.insert_over(&cold, None, &plan, Purpose::Compaction, None)? {
             None => Err(Interrupt::Again),
             Some(_) => {
                 if self.census.is_on()

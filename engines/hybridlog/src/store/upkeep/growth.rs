@@ -31,7 +31,9 @@ pub(super) struct IndexGrowth {
 impl IndexGrowth {
     pub(super) fn step(&mut self, store: &Store) -> Progress {
         let guard = store.epochs.enter();
-        if !self.has_warned && store.index.is_nearly_full(&guard) {
+        // Otherwise the cold index makes room.
+        let is_resident = store.log.begin_page() == store.log.head_page();
+        if !self.has_warned && is_resident && store.index.is_nearly_full(&guard) {
             self.has_warned = true;
             tracing::warn!(
                 index_max = store.index.primaries_max() * BUCKET_BYTES,

@@ -7,6 +7,7 @@
 //! | module | task |
 //! |---|---|
 //! | [`growth`] | doubling the index |
+//! | [`indexing`] | merging the cold index |
 //! | [`clearing`], [`cleared_garbage`] | dropping the pages of cleared keyspaces; measuring their records |
 //! | [`memory_compaction`] | reclaiming memory, in an engine without a data directory |
 //! | [`resident_compaction`] | reclaiming memory, in an engine with one whose pages are all in memory |
@@ -20,6 +21,7 @@
 //! | [`erasure`] | removing the bytes of cleared keyspaces from all files |
 //! | [`device_space`] | the reserve, and freeing space on a full device |
 
+mod alarm;
 mod cleared_garbage;
 mod clearing;
 mod damaged_records;
@@ -28,9 +30,11 @@ mod disk_compaction;
 mod erasure;
 pub(crate) mod expiring;
 mod growth;
+mod indexing;
 pub(crate) mod mailbox;
 pub(crate) mod memory_compaction;
 pub(crate) mod migration;
+mod page_reader;
 pub(crate) mod paging;
 mod purge;
 mod resident_compaction;
@@ -44,6 +48,7 @@ use self::device_space::DeviceSpace;
 use self::disk_compaction::DiskCompaction;
 use self::erasure::Erasure;
 use self::growth::IndexGrowth;
+use self::indexing::Indexing;
 use self::migration::Migration;
 use self::purge::Purge;
 use self::resident_compaction::ResidentCompaction;
@@ -67,6 +72,7 @@ struct DiskTasks {
     backups: Backups,
     purge: Purge,
     migration: Migration,
+    indexing: Indexing,
     resident: ResidentCompaction,
     compaction: DiskCompaction,
     space: DeviceSpace,
@@ -98,7 +104,8 @@ impl Upkeep {
             checkpointer.schedule(disk);
             space.resize_reserve(disk);
         }
-        let tasks = DiskTasks { checkpointer, space, ..DiskTasks::default() };
+        let indexing = Indexing::new(store);
+        let tasks = DiskTasks { checkpointer, space, indexing, ..DiskTasks::default() };
         Self { growth: IndexGrowth::default(), disk_tasks: Some(tasks) }
     }
 
@@ -128,8 +135,17 @@ impl DiskTasks {
 
     fn run_tasks(&mut self, disk: DiskStore<'_>) -> Result<Progress> {
         let DiskStore { store, tiers, journal } = disk;
-        let Self { checkpointer, backups, purge, migration, resident, compaction, space, erasure } =
-            self;
+        let Self {
+            checkpointer,
+            backups,
+            purge,
+            migration,
+            indexing,
+            resident,
+            compaction,
+            space,
+            erasure,
+        } = self;
         // A task that finds the device full does not stop the later ones, which may free space.
         let unless_full = |result: Result<Progress>| match result {
             Err(error) if error.kind() == ErrorKind::OutOfSpace => {
@@ -155,8 +171,11 @@ impl DiskTasks {
         compaction.required_before = erasure.end_page();
         let surveyed = compaction.survey(disk)?;
         space.step(disk, checkpointer)?;
+        let indexed = indexing.step(disk, checkpointer, space.is_short());
+        compaction.allowed_before = indexing.first_needed_page();
         // On a full device, compaction has to free files.
-        let mut compacted = match space.is_short() || checkpointer.is_busy(tiers) {
+        let is_held = store.log.begin_page() >= compaction.allowed_before;
+        let mut compacted = match space.is_short() || checkpointer.is_busy(tiers) || is_held {
             true => Progress::Idle,
             false => resident.step(disk)?,
         };
@@ -172,7 +191,7 @@ impl DiskTasks {
             compaction.damage().or_else(|| is_stuck.then(erasure::lacks_space))
         };
         let erased = erasure.step(disk, checkpointer, migration, obstacle);
-        Ok(any_more([progress, surveyed, compacted, requested, erased]))
+        Ok(any_more([progress, surveyed, indexed, compacted, requested, erased]))
     }
 }
 
@@ -189,5 +208,7 @@ fn any_more<const N: usize>(tasks: [Progress; N]) -> Progress {
 /// Compacts the oldest page on disk if that is due, and does nothing else.
 #[cfg(all(test, not(loom)))]
 pub(super) fn compact_once(disk: DiskStore<'_>) -> Result<Progress> {
-    DiskCompaction::default().step(disk, &mut Migration::default(), false)
+    let mut compaction = DiskCompaction::default();
+    compaction.allowed_before = u64::MAX;
+    compaction.step(disk, &mut Migration::default(), false)
 }

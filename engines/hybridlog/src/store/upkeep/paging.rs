@@ -186,7 +186,7 @@ impl Store {
         }
     }
 
-    /// Gives the pages the memory that the index, the read cache and the lists of partitions leave.
+    /// Gives the pages the memory that the indexes, the read cache and the lists of partitions leave.
     fn divide_memory(&self, tiers: &Tiers) {
         let index_bytes = {
             let guard = self.epochs.enter();
@@ -196,7 +196,10 @@ impl Store {
         };
         let cache_bytes = tiers.read_cache.as_ref().map_or(0, ReadCache::used_bytes);
         let listed = self.keyspaces.load_paused(&self.epochs.enter()).listed_partition_keys();
-        let other_bytes = index_bytes + cache_bytes + listed * LISTED_KEY_MEMORY_BYTES;
+        let other_bytes = index_bytes
+            + self.cold_index.memory_bytes()
+            + cache_bytes
+            + listed * LISTED_KEY_MEMORY_BYTES;
         let mut frames = tiers.config.frames_beside(other_bytes)
             + tiers.paging.lent_frames.load(Ordering::Acquire) as usize;
         if tiers.paging.is_blocked() {

@@ -4,13 +4,12 @@
 //! memory once enough records have expired, or a while after any has. That keeps the key counts
 //! current, and shows compaction the garbage. Expired records on disk are left to compaction.
 
-use std::pin::Pin;
-use std::task::Context;
 use std::time::Duration;
 
 use ferrokit_engine::Result;
 use ferrokit_storage::Progress;
 
+use super::alarm::Alarm;
 use super::more_if;
 use crate::address::LogicalAddress;
 use crate::primitive::Ordering;
@@ -34,7 +33,7 @@ pub(super) struct Purge {
     last: Duration,
     /// The addresses that the running scan has not reached yet.
     left: Option<(LogicalAddress, LogicalAddress)>,
-    tick: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    alarm: Alarm,
 }
 
 impl Purge {
@@ -47,7 +46,9 @@ impl Purge {
         store.count_cold_dead_words(words as usize);
         tiers.garbage.expired_words.fetch_add(words, Ordering::Relaxed);
         self.new_words += words;
-        self.keep_ticking(tiers);
+        if self.new_words > 0 || tiers.expiring.is_counting() {
+            self.alarm.set(tiers, TICK);
+        }
         let now = store.clock.monotonic();
         if self.left.is_none() {
             let is_much = self.new_words > (store.log.used_words() / PARTS).max(store.min_purged());
@@ -65,29 +66,6 @@ impl Purge {
             self.left = store.purge_records(tiers, from, end)?.map(|next| (next, end));
         }
         Ok(more_if(self.left.is_some()))
-    }
-
-    /// Sets a timer that wakes the upkeep job for the next check.
-    fn keep_ticking(&mut self, tiers: &Tiers) {
-        if tiers.host.background.is_stepped() {
-            // In a simulation, a pending timer would advance the clock.
-            return;
-        }
-        if let Some(tick) = &mut self.tick {
-            let waker = tiers.job.waker();
-            if tick.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
-                return;
-            }
-            self.tick = None;
-        }
-        if self.new_words == 0 && !tiers.expiring.is_counting() {
-            return;
-        }
-        let mut tick = tiers.host.env.timer.sleep(TICK);
-        let waker = tiers.job.waker();
-        if tick.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
-            self.tick = Some(tick);
-        }
     }
 }
 

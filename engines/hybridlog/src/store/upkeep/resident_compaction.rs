@@ -9,6 +9,7 @@ use ferrokit_engine::Result;
 use ferrokit_storage::Progress;
 
 use super::DiskStore;
+use super::alarm::Alarm;
 use super::memory_compaction::moved_blueprint;
 use crate::address::LogicalAddress;
 use crate::epoch::Guard;
@@ -38,6 +39,7 @@ pub(super) struct ResidentCompaction {
     has_small_records: bool,
     /// How many frames were freed since the last ones were given back to the system.
     freed_frames: usize,
+    alarm: Alarm,
 }
 
 impl ResidentCompaction {
@@ -53,6 +55,9 @@ impl ResidentCompaction {
             return Ok(Progress::Idle);
         }
         let page = store.log.begin_page();
+        let Some(_claim) = store.claim_page(tiers, page, &mut self.alarm) else {
+            return Ok(Progress::Idle);
+        };
         // While the page is mutable, a put could revive a tombstone that compaction has passed.
         store.make_read_only(page..page + 1)?;
         let Some(moved) = store.move_live_records(page) else { return Ok(Progress::Idle) };

@@ -9,13 +9,13 @@
 //! that no counter has ever seen.
 
 use std::collections::VecDeque;
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::Poll;
 
-use ferrokit_engine::{Op, Result};
+use ferrokit_engine::Result;
 use ferrokit_storage::Progress;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::page_reader::PageReader;
 use super::{DiskStore, more_if};
 use crate::address::LogicalAddress;
 use crate::disk::image::{StoredRecord, checked_bytes, read_record, record_bytes};
@@ -24,7 +24,8 @@ use crate::index::table::Access;
 use crate::interrupt::{Attempt, Interrupt};
 use crate::keyspaces::owner_of;
 use crate::primitive::Ordering;
-use crate::store::cold::answers::{ColdAnswers, ColdRequest};
+use crate::store::cold::answers::ColdAnswers;
+use crate::store::cold::index::DeadRecords;
 use crate::store::operations::chain::Lookup;
 use crate::store::operations::long::{owner_key, owner_suffix};
 use crate::store::tiers::Tiers;
@@ -54,8 +55,7 @@ pub(super) struct Survey {
     /// since the survey began.
     next_stretch: u64,
     next_byte: u64,
-    /// The read of the next page.
-    read: Option<(u64, Op<'static, Vec<u8>>)>,
+    reader: PageReader,
     /// The end of the flushed pages at the last step.
     flushed_page: u64,
     checked_at: Option<Activity>,
@@ -92,9 +92,10 @@ struct LiveRecord {
 }
 
 /// The chains that decide whether a record is live. They lie on disk, so they cannot change while
-/// their heads stay the same.
+/// their heads and the cold index stay the same. A key without a chain has the null address.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Witness {
+    revision: u64,
     head: LogicalAddress,
     /// For a piece: the head of its key's chain, and the minute, because that key may expire.
     owner: Option<(LogicalAddress, u64)>,
@@ -143,12 +144,12 @@ impl Survey {
                 break;
             }
         }
-        more_if(self.next_page() < flushed_page && self.read.is_none())
+        more_if(self.next_page() < flushed_page && !self.reader.is_pending())
     }
 
     /// Drops the pages before `page`, which were compacted or cleared.
     pub(super) fn forget_before(&mut self, page: u64) {
-        self.read.take_if(|(read, _)| *read < page);
+        self.reader.forget_before(page);
         while self.first_page < page
             && let Some(bytes) = self.pages.pop_front()
         {
@@ -206,7 +207,7 @@ impl Survey {
             stretch += self.stretch_bytes;
         }
         if !offsets.is_empty() {
-            match std::task::ready!(self.read_page(tiers, page)) {
+            match std::task::ready!(self.reader.poll(tiers, page)) {
                 Ok(bytes) => self.pick(tiers, page, &bytes, &offsets),
                 // The page counts as live.
                 Err(error) => tracing::debug!(%error, "a page could not be surveyed"),
@@ -217,20 +218,6 @@ impl Survey {
         self.passed_bytes += page_bytes;
         self.pages.push_back(page_bytes);
         Poll::Ready(!offsets.is_empty())
-    }
-
-    /// Reads a page. The job does not wait for the object tier.
-    fn read_page(&mut self, tiers: &Tiers, page: u64) -> Poll<Result<Vec<u8>>> {
-        let mut read = match self.read.take() {
-            Some((begun, read)) if begun == page => read,
-            _ if tiers.segments.is_in_objects(page) => tiers.segments.begin_page_read(page)?,
-            _ => return Poll::Ready(tiers.segments.read_page(page)),
-        };
-        let bytes = Pin::new(&mut read).poll(&mut Context::from_waker(&tiers.job.waker()))?;
-        if bytes.is_pending() {
-            self.read = Some((page, read));
-        }
-        bytes.map(|bytes| tiers.segments.check_page(page, bytes))
     }
 
     /// Adds the records that lie at these ascending offsets of a page.
@@ -323,10 +310,8 @@ impl LiveRecord {
         let newest = match store.find(store.table_for(&name, guard)?, &name, Access::Mover)? {
             Lookup::Absent(_) => return Ok(false),
             Lookup::Found(found) => found.address,
-            Lookup::Cold(cold) if cold.address <= self.address => cold.address,
             Lookup::Cold(cold) => {
-                let request = || Interrupt::Cold(vec![ColdRequest::key(&cold, &name)]);
-                answers.key(cold.address, &name).ok_or_else(request)?.address
+                DeadRecords::default().newest(self.address, &cold, &name, answers)?
             }
         };
         self.witness = witness;
@@ -338,7 +323,10 @@ impl LiveRecord {
         let name = store.name(self.physical, &self.key);
         let table = store.table_for(&name, guard)?;
         Ok(match store.find(table, &name, Access::Mover)? {
-            Lookup::Cold(cold) => cold.address == self.address || table.is_shared(name.hash),
+            Lookup::Cold(cold) if cold.address == LogicalAddress::NULL => {
+                self.address < cold.bounds.hot_begin
+            }
+            Lookup::Cold(cold) => cold.address == self.address || cold.is_in_shared_bucket(),
             Lookup::Absent(_) | Lookup::Found(_) => false,
         })
     }
@@ -350,17 +338,21 @@ impl LiveRecord {
         guard: &Guard<'_>,
         name: &Name<'_>,
     ) -> Attempt<Option<Witness>> {
+        let bounds = store.bounds();
+        let revision = bounds.revision;
         let cold_head = |name: &Name<'_>| -> Attempt<Option<LogicalAddress>> {
             let entry = store.table_for(name, guard)?.find(name.hash, Access::Mover)?;
-            Ok(entry.map(|(_, entry)| entry.address()).filter(|head| *head < store.log.head()))
+            let head = entry.map(|(_, entry)| entry.address());
+            let head = head.or(bounds.needs_cold_index().then_some(LogicalAddress::NULL));
+            Ok(head.filter(|head| *head < store.log.head()))
         };
         let Some(head) = cold_head(name)? else { return Ok(None) };
         let Some((physical, key)) = owner_of(self.physical).zip(owner_key(&self.suffix)) else {
-            return Ok(Some(Witness { head, owner: None }));
+            return Ok(Some(Witness { revision, head, owner: None }));
         };
         let minute = store.clock.now().0 / 60_000;
         let owner = cold_head(&store.name(physical, key))?;
-        Ok(owner.map(|owner| Witness { head, owner: Some((owner, minute)) }))
+        Ok(owner.map(|owner| Witness { revision, head, owner: Some((owner, minute)) }))
     }
 }
 

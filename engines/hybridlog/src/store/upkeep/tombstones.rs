@@ -4,6 +4,9 @@
 //! it miscount every key that was deleted or has expired, and is written again. Most tombstones are
 //! alone in their chain, because they skip the record that they replace. They hide nothing, so their
 //! entry is freed. The record stays in its page, where recovery needs it.
+//!
+//! A tombstone keeps its entry while the cold index, or a bucket that was shared, may lead to an
+//! older record of its key.
 
 use crate::address::LogicalAddress;
 use crate::epoch::Guard;
@@ -15,6 +18,9 @@ use crate::store::{Name, Store};
 impl Store {
     /// Frees the entries that lead only to a tombstone in `page`, which is flushed and in memory.
     pub(super) fn unlink_lone_tombstones(&self, page: u64) {
+        if self.needs_all_tombstones() {
+            return;
+        }
         let log2 = self.log.page_words_log2();
         // Pages that the opening has loaded have no count of dead words.
         if self.log.dead_words_of(page) == 0 && page >= self.opened_at.page(log2) {

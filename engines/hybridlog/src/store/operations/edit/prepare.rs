@@ -14,11 +14,10 @@ use crate::journal::Change;
 use crate::keyspaces::{PhysicalKeyspace, pieces_of};
 use crate::log::Purpose;
 use crate::log::record::{Blueprint, Latched};
-use crate::store::cold::answers::ColdRequest;
 use crate::store::operations::chain::{Found, Lookup};
 use crate::store::operations::long::{Manifest, Unlinked, damaged};
 use crate::store::operations::scratch::Scratch;
-use crate::store::operations::write::{Stored, WriteTarget, behind, blueprint};
+use crate::store::operations::write::{Stored, WriteTarget, blueprint};
 use crate::store::{Name, Store};
 
 /// A value of more than so many pieces is cut up when an edit has to move it. From then on, only
@@ -232,8 +231,7 @@ impl Store {
                 Ok(found.record.size_words())
             }
             Present::OnDisk(cold, answer, old) => {
-                let previous = behind(&cold, Some(answer.link));
-                self.insert_at(&cold.place(), previous, plan, Purpose::Write, None)?
+                self.insert_over(&cold, Some(answer.link), plan, Purpose::Write, None)?
                     .ok_or(Interrupt::Again)?;
                 self.count_cold_dead_words(old.words(name));
                 Ok(old.words(name))
@@ -312,8 +310,7 @@ impl Store {
                 }
                 Lookup::Absent(_) => return Err(damaged().into()),
                 Lookup::Cold(cold) => {
-                    let request = || Interrupt::Cold(vec![ColdRequest::key(&cold, &name)]);
-                    let answer = target.answers.key(cold.address, &name).ok_or_else(request)?;
+                    let answer = target.answers.require(&cold, &name)?;
                     let old = answer.value.as_ref().ok_or_else(damaged)?;
                     piece.extend_from_slice(&old.value);
                     Present::OnDisk(cold, answer, old)

@@ -53,7 +53,7 @@ use crate::interrupt::{Attempt, Interrupt};
 use crate::keyspaces::{KeyspaceMap, owner_of, pieces_of};
 use crate::log::{Purpose, RecordLog};
 use crate::primitive::{AtomicU64, Ordering};
-use crate::store::cold::answers::{ColdAnswers, ColdRequest};
+use crate::store::cold::answers::ColdAnswers;
 use crate::store::{Name, Store};
 
 /// The size of a piece, if the pages are large enough. An edit or a partial read of a value on disk
@@ -296,10 +296,7 @@ impl Store {
         let plan = blueprint(name, piece.into(), 0, piece.len());
         let linked = match self.find(table, name, Access::Shared)? {
             Lookup::Absent(place) => self.insert(table, place, name, &plan, None)?,
-            Lookup::Cold(cold) => {
-                let previous = cold.head.address();
-                self.insert_at(&cold.place(), previous, &plan, Purpose::Write, None)?
-            }
+            Lookup::Cold(cold) => self.insert_over(&cold, None, &plan, Purpose::Write, None)?,
             // Compaction has just moved a piece that an interrupted edit left.
             Lookup::Found(found) => {
                 let latched = found.record.latch().ok_or(Interrupt::Again)?;
@@ -381,9 +378,7 @@ impl Store {
         match self.find(table, &owner, Access::Shared)? {
             Lookup::Absent(_) => Ok(false),
             Lookup::Cold(cold) => {
-                let Some(answer) = answers.key(cold.address, &owner) else {
-                    return Err(Interrupt::Cold(vec![ColdRequest::key(&cold, &owner)]));
-                };
+                let answer = answers.require(&cold, &owner)?;
                 let long = answer.value.as_ref().filter(|it| it.is_long && leads_here(&it.value));
                 long.map_or(Ok(false), |it| stays(it.expire_at))
             }

@@ -93,6 +93,8 @@ impl Store {
             let end =
                 manifest.len.min(start + BYTES_AT_A_TIME.next_multiple_of(manifest.piece_bytes));
             let read = self.run("get", |guard, answers| {
+                // No search may run while operations are paused.
+                self.keyspaces.load(guard)?;
                 copy.truncate(start);
                 let ranges = std::iter::once(start..end);
                 self.read_pieces(guard, answers, physical, manifest, ranges, &mut copy)
