@@ -21,6 +21,11 @@ use crate::support::{KS, MEMORY, OS, PAGE, stat};
 
 const KEYS: u64 = 20_000;
 
+/// As by default. The keys in memory do not fill such an index, so merges are rare.
+fn half_for_the_index() -> HybridLogConfig {
+    HybridLogConfig { memory_bytes: 16 * PAGE, index_bytes_max: 8 * PAGE, ..small_index() }
+}
+
 fn flip(store: &Modelled, path: &str, at: u64) {
     let file = store.host.fs.open(path, OpenMode::ReadWrite).unwrap();
     let byte = file.read_now(at, 1).unwrap()[0];
@@ -54,17 +59,15 @@ fn a_cached_record_takes_no_read_of_the_index() {
 
 #[test]
 fn buckets_and_files_level_off() {
-    // As by default, the index may take half of the memory.
-    let config =
-        HybridLogConfig { memory_bytes: 16 * PAGE, index_bytes_max: 8 * PAGE, ..small_index() };
-    let mut store = Modelled::new(1, config);
+    let mut store = Modelled::new(1, half_for_the_index());
     for round in 0..60 {
         store.put_all(round % 10 * 1000..round % 10 * 1000 + 1000, round);
         store.host.settle();
         assert_eq!(store.stat("index_buckets_shared"), 0, "round {round}");
         assert!(store.files("cold-").len() <= 1, "round {round}");
     }
-    assert!(store.stat("cold_index_merges") > 10);
+    let merges = store.stat("cold_index_merges");
+    assert!((10..50).contains(&merges), "{merges} merges");
     assert!(store.stat("cold_index_bytes") < 10_000 * 50);
     assert!(store.stat("checkpoints_incremental") > 0);
     store.check_keys(0..10_000);
@@ -83,8 +86,9 @@ fn the_file_goes_with_the_pages_that_it_describes() {
 
 #[test]
 fn a_deleted_key_does_not_return_from_the_cold_index() {
-    let mut store =
-        Modelled::loaded(HybridLogConfig { garbage_percent: 99, ..small_index() }, 5000);
+    let config = HybridLogConfig { garbage_percent: 99, ..half_for_the_index() };
+    let mut store = Modelled::loaded(config, 5000);
+    let merges = store.stat("cold_index_merges");
     (0..50).for_each(|n| store.delete(n));
     let mut batch = WriteBatch::new();
     for n in 50..100 {
@@ -97,6 +101,7 @@ fn a_deleted_key_does_not_return_from_the_cold_index() {
         store.put(9000, vec![round; 1000 + usize::from(round) * 8]);
         flush(&store);
     }
+    assert_eq!(store.stat("cold_index_merges"), merges);
     store.check_keys(0..200);
     store.put_all(5000..9000, 0);
     store.check_keys(0..200);

@@ -1,6 +1,7 @@
 //! The number of keys, although blind writes do not read what they replace.
 
 use ferrokit_engine::{KvEngine, WriteBatch};
+use ferrokit_hybridlog::HybridLogConfig;
 use ferrokit_storage::sim::CrashMode;
 
 use crate::many_keys::{Modelled, key, large_index, small_index, value};
@@ -50,7 +51,7 @@ fn too_many_guesses_are_corrected_by_a_merge_at_rest() {
 #[test]
 fn samples_keep_the_count_close_under_any_load() {
     const KEYS: u64 = 40_000;
-    let config = ferrokit_hybridlog::HybridLogConfig {
+    let config = HybridLogConfig {
         memory_bytes: 1 << 20,
         index_bytes_max: 256 << 10,
         checkpoint_bytes: 64 << 20,
@@ -61,10 +62,10 @@ fn samples_keep_the_count_close_under_any_load() {
     let mut worst = 0;
     for n in (0..KEYS).chain(2 * KEYS..3 * KEYS) {
         store.put(n, value(n, 1));
-        if n % 1000 == 999 {
+        // More guesses than can be checked.
+        if n % 5000 == 4999 {
             worst = worst.max(store.count().abs_diff(store.model.len() as u64));
         }
     }
-    // Without samples it would be the 17,000 keys between two merges.
-    assert!(worst < 4000, "the count was wrong by {worst}");
+    assert!(worst < 3000, "the count was wrong by {worst}");
 }

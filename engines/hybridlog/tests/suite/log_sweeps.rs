@@ -147,6 +147,8 @@ fn a_key_with_many_old_records_is_visited_once_while_it_is_written() {
             store.put(0, vec![1; n as usize / 4]);
         }
     }
+    // The next write cannot be in place.
+    store.host.wait(store.engine.as_checkpoint().unwrap().flush()).unwrap();
     let (first, cursor) = store.step(KS, &start(), 10);
     store.put(0, vec![2; 1700]);
     let rest = store.sweep(cursor.unwrap(), 10, |_, _| {});
