@@ -46,7 +46,7 @@ pub(crate) struct ColdIndexFacts {
     pub(crate) end_page: u64,
     /// The hot index leads to the records from this page on. It is at most `end_page`.
     pub(crate) hot_begin_page: u64,
-    /// A bucket that is no longer shared may lead to keys of other tags before this page.
+    /// Before this page, the chains of an unshared bucket may have keys of other tags.
     pub(crate) unshared_page: u64,
     pub(crate) keys: u64,
     pub(crate) dead_records: u64,

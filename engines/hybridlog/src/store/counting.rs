@@ -1,7 +1,7 @@
 //! Counting the keys of a keyspace, although a blind write does not read the record it replaces.
 //!
 //! Such a write *guesses* whether its key existed. Three things keep the count right:
-//! - The guesses are noted, and a caller who asks for the count has them checked by reads.
+//! - The guesses are noted, and `keyspace_len` checks them by reads.
 //! - If they are too many, the next merge of the cold index counts the keys.
 //! - Until then, samples tell how many of the written keys the cold index has.
 
@@ -202,7 +202,7 @@ impl Store {
         let Some(generation) = self.cold_index.current() else { return };
         let begin_lookup = |key: IndexedKey| (key, generation.file.find(key, ReadMode::Await));
         for (key, lookup) in Vec::from_iter(samples.into_iter().map(begin_lookup)) {
-            // Reads report a failure to those whom it concerns.
+            // A read of such a key reports the failure.
             let found = lookup.wait().inspect_err(|error| self.note_index_damage(error));
             let Ok(address) = found else { continue };
             let guard = self.epochs.enter();

@@ -149,7 +149,7 @@ impl ColdIndex {
         self.hot_begin_page.load(Ordering::Acquire) != 0
     }
 
-    /// Notes that a merge has ended or failed. Callers who still need one ask again.
+    /// Notes that a merge has ended or failed. The next count or sweep that needs one asks again.
     pub(in crate::store) fn end_merge(&self) {
         self.merge_bytes.store(0, Ordering::Release);
         self.wants_recount.store(false, Ordering::Release);
