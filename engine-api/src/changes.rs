@@ -116,7 +116,8 @@ pub trait Changes: Send + Sync {
     /// Opens a feed of the changes from position `from` on, or from this moment if it is `None`.
     ///
     /// While a feed is open, the log after its position is not trimmed. Writes at
-    /// [`Durability::Memory`](crate::Durability::Memory) are logged only while a feed is open.
+    /// [`Durability::Memory`](crate::Durability::Memory) may be missing from the log, unless a feed
+    /// was open.
     ///
     /// This feed reports whole values. While it is open, the engine logs each
     /// [edit](crate::KvEngine::edit) as a put.

@@ -263,6 +263,9 @@ pub trait KvEngine: KvRead {
 
     /// Exchanges the contents of two keyspaces, atomically and in constant time.
     ///
+    /// Even at [`Durability::Memory`], a crash that undoes it also undoes all later writes and
+    /// removals of expired entries. Otherwise they would hit the entries of the other keyspace.
+    ///
     /// # Errors
     /// As [`put`](Self::put).
     fn swap_keyspaces(

@@ -260,12 +260,13 @@ impl HybridLogEngine {
         &'a self,
         operation: &'static str,
         options: &WriteOptions,
+        logged_as: Durability,
         change: impl Fn() -> Result<CommitTicket> + Send + 'a,
     ) -> Op<'a, Written> {
         let run = move || {
             self.store.retry(operation, move |_| Ok(Outcome { existed: false, ticket: change()? }))
         };
-        self.written(self.with_room(options.durability, run), options)
+        self.written(self.with_room(logged_as, run), options)
             .map(|written| Written { existed: None, ..written })
     }
 
@@ -511,7 +512,7 @@ impl KvEngine for HybridLogEngine {
             return Op::err(error);
         }
         let durability = options.durability;
-        self.change_keyspaces("clear_keyspace", options, move || {
+        self.change_keyspaces("clear_keyspace", options, durability, move || {
             self.store.clear_keyspace(keyspace, durability)
         })
     }
@@ -529,7 +530,8 @@ impl KvEngine for HybridLogEngine {
             return Op::err(error);
         }
         let durability = options.durability;
-        self.change_keyspaces("swap_keyspaces", options, move || {
+        // A swap always needs room in the journal.
+        self.change_keyspaces("swap_keyspaces", options, Durability::Os, move || {
             self.store.swap_keyspaces(a, b, durability)
         })
     }

@@ -16,6 +16,7 @@ group! { durability, __suite_durability:
     a_ticket_is_durable_once_committed: Synced | Simulated,
     closing_makes_os_writes_synced: Synced | Simulated,
     a_memory_write_is_there_or_not: Synced | Simulated,
+    a_durable_write_implies_an_earlier_swap: Synced | Simulated | Keyspaces,
     a_read_shows_only_what_is_durable: Synced | Simulated,
     an_applied_read_tells_what_to_wait_for: Synced | Simulated,
     a_batch_is_whole_wherever_it_is_cut: Synced | Simulated,
@@ -253,6 +254,19 @@ fn look_during_a_write<T>(
     drop(engine);
     world.crash(CrashMode::DropUnsynced);
     check(&world, seen);
+}
+
+/// A replay without the swap would apply the put to the entries of the other keyspace.
+fn a_durable_write_implies_an_earlier_swap(lab: &Lab) {
+    let other = KeyspaceId(1);
+    let mut world = lab.open();
+    world.put(b"k", b"kept");
+    let options = WriteOptions::with_durability(Durability::Memory);
+    world.wait(world.engine().swap_keyspaces(KS, other, &options)).unwrap();
+    world.put(b"k", b"new");
+    world.crash(CrashMode::DropUnsynced);
+    assert_eq!(world.get(b"k").as_deref(), Some(&b"new"[..]));
+    assert_eq!(world.get_in(other, b"k").as_deref(), Some(&b"kept"[..]));
 }
 
 fn a_read_shows_only_what_is_durable(lab: &Lab) {

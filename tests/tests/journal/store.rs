@@ -195,7 +195,8 @@ impl Store {
         writes: &[Write],
         level: Durability,
     ) -> CommitTicket {
-        if level == Durability::Memory {
+        let has_swap = writes.iter().any(|write| matches!(write, Write::Swap { .. }));
+        if level == Durability::Memory && !has_swap {
             return CommitTicket::NONE;
         }
         let whole = [writes.to_vec()];

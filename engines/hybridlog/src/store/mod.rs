@@ -237,7 +237,12 @@ impl Store {
         b: KeyspaceId,
         durability: Durability,
     ) -> Result<CommitTicket> {
-        self.keyspaces.swap(a, b, || self.append_exchange(Change::Swap { a, b }, durability))
+        // It is logged at any durability. Without it, a replay would apply the later records to the
+        // wrong keyspace.
+        self.keyspaces.swap(a, b, || match self.journal() {
+            None => Ok(CommitTicket::NONE),
+            Some(journal) => journal.append_unnoted(Change::Swap { a, b }, durability.into()),
+        })
     }
 
     /// Runs `look` while operations are paused.
@@ -252,10 +257,10 @@ impl Store {
         self.keyspaces.while_paused(operation, look)
     }
 
-    fn append_exchange(&self, change: Change<'_>, durability: Durability) -> Result<CommitTicket> {
+    fn append_clear(&self, keyspace: KeyspaceId, durability: Durability) -> Result<CommitTicket> {
         match self.logging(durability) {
             None => Ok(CommitTicket::NONE),
-            Some(journal) => journal.append_unnoted(change, durability.into()),
+            Some(journal) => journal.append_unnoted(Change::Clear { keyspace }, durability.into()),
         }
     }
 

@@ -175,7 +175,9 @@ impl Tree {
         // An expired entry must not return, even if the clock steps back before the next start. So
         // its removal is always logged; nothing waits for that record.
         let has_expired = || changes.clone().any(|it| matches!(it, LogChange::Expired { .. }));
-        if self.core.logs(durability) || has_expired() {
+        // Without a swap, a replay would apply the later records to the wrong keyspace.
+        let has_swap = || changes.clone().any(|it| matches!(it, LogChange::Swap { .. }));
+        if self.core.logs(durability) || has_expired() || has_swap() {
             let begins = writer.last_sequence == writer.run_start(&view);
             let run = if begins { Run::Begins } else { Run::Continues };
             wal::encode(&mut writer.record, run, self.clock.now(), first, changes.clone());

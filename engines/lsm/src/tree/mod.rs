@@ -84,7 +84,7 @@ pub(crate) struct WriterState {
     pub(crate) counts: Option<std::collections::HashMap<PhysicalKeyspace, i64>>,
     /// The last write that the log lacks, or that was made before the engine was opened.
     pub(crate) last_unlogged: u64,
-    /// The last write since the opening that the log lacks; 0 if there is none.
+    /// The last write since the opening that no ticket makes durable; 0 if there is none.
     pub(crate) last_volatile: u64,
     pub(crate) tally: Tally,
 }

@@ -32,6 +32,7 @@ group! { expiries, __suite_expiries:
     random_writes_match_a_model: Keyspaces,
     reopening_neither_loses_nor_repeats_reports: Durable,
     a_power_cut_loses_no_report: Synced | Simulated,
+    a_replayed_removal_takes_no_other_entry: Synced | Simulated | Keyspaces,
     nothing_is_read_while_nothing_is_due: Durable | Simulated,
     reads_follow_what_expires: Durable | Simulated,
     a_renewed_key_stays_cheap,

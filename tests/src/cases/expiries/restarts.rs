@@ -1,5 +1,7 @@
 //! Reports across restarts and crashes.
 
+use ferrokit_engine::{Durability, WriteOptions};
+
 use super::*;
 use crate::crash::cuts;
 
@@ -46,6 +48,33 @@ pub(super) fn a_power_cut_loses_no_report(lab: &Lab) {
         assert_eq!(all.len(), 150, "cut at I/O {cut}");
         world.contents(KS);
         assert_eq!(reports.take(), [], "the index has lost entries, cut at I/O {cut}");
+    }
+}
+
+/// The removal is logged, although the swap and the clear before it need not be durable.
+pub(super) fn a_replayed_removal_takes_no_other_entry(lab: &Lab) {
+    let options = WriteOptions::with_durability(Durability::Memory);
+    for (is_cleared, is_read) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut world = lab.open();
+        world.put(&key(0), b"kept");
+        put_all(&world, OTHER, [0], after(&world, SECOND));
+        world.wait(world.engine().swap_keyspaces(KS, OTHER, &options)).unwrap();
+        if is_cleared {
+            world.wait(world.engine().clear_keyspace(KS, &options)).unwrap();
+            world
+                .wait(world.engine().put(KS, &key(0), b"v", after(&world, SECOND), &options))
+                .unwrap();
+        }
+        world.pass_millis(SECOND);
+        if is_read {
+            assert_eq!(world.get(&key(0)), None);
+        }
+        remove_due(&world);
+        world.put_in(KeyspaceId(2), b"durable", b"v");
+        world.crash(CrashMode::DropUnsynced);
+        let found = [KS, OTHER].map(|keyspace| world.get_in(keyspace, &key(0)));
+        let values: Vec<_> = found.into_iter().flatten().collect();
+        assert_eq!(values, [b"kept"], "cleared: {is_cleared}, read: {is_read}");
     }
 }
 

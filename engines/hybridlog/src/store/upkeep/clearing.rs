@@ -6,7 +6,6 @@
 use ferrokit_engine::{CommitTicket, Durability, KeyspaceId, Result};
 
 use super::survey;
-use crate::journal::Change;
 use crate::keyspaces::{Guessed, PhysicalKeyspace};
 use crate::log::RESERVED_FRAMES;
 use crate::primitive::Ordering;
@@ -29,7 +28,7 @@ impl Store {
         keyspace: KeyspaceId,
         durability: Durability,
     ) -> Result<CommitTicket> {
-        let append = || self.append_exchange(Change::Clear { keyspace }, durability);
+        let append = || self.append_clear(keyspace, durability);
         let (old, ticket) = self.keyspaces.clear(keyspace, append, || self.index.begin_anew())?;
         let Some(old) = old else { return Ok(ticket) };
         self.census.drop_keyspace(&old);

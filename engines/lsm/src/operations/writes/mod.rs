@@ -380,7 +380,13 @@ pub(crate) fn swap_keyspaces<'a>(
     let durability = options.durability;
     change_keyspaces(tree, options, move |tree| {
         let swap = std::iter::once(LogChange::Swap { a, b });
-        tree.apply(&mut tree.lock_writer(), swap, durability).map(blind_result)
+        let mut writer = tree.lock_writer();
+        let applied = tree.apply(&mut writer, swap, durability)?;
+        if durability == Durability::Memory {
+            // The swap is logged, but no ticket covers it.
+            writer.last_volatile = writer.last_sequence;
+        }
+        Ok(blind_result(applied))
     })
 }
 
