@@ -46,7 +46,7 @@ pub(super) fn merge(
     expect_loaded(merge.start(&mut blocks))?;
     while let Some((key, found)) = merge.current() {
         let may_lie_below = |key: &[u8]| {
-            of.older.tables_with(key).next().is_some()
+            of.older.may_hold(key)
                 || known_holes.iter().chain(blocks.holes()).any(|hole| hole.may_hold(key))
         };
         let mut kept = gc.decide(key, &found, may_lie_below);

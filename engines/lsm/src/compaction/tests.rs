@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use ferrokit_conformance::effort;
 use ferrokit_engine::{
-    Checkpoint, Durability, Error, ErrorKind, KeyspaceId, KvEngine, KvEngineExt, Snapshots,
-    UnixMillis, WriteOptions,
+    Checkpoint, Durability, Error, ErrorKind, Expiries, ExpiryListener, KeyspaceId, KvEngine,
+    KvEngineExt, Snapshots, UnixMillis, WriteOptions,
 };
 use ferrokit_storage::sim::{FaultKind, FaultPlan, OpKind, SimMachine};
 use ferrokit_storage::{Compression, Host};
@@ -383,6 +383,39 @@ fn expired_entries_are_dropped_without_a_write() {
     let compacted = lab.stat("compacted_bytes") - compacted;
     assert!(compacted < before / 3, "whole tables go without being read: {compacted}");
     lab.check();
+}
+
+#[test]
+fn with_a_listener_expired_entries_go_with_their_tombstones() {
+    struct Listener;
+
+    impl ExpiryListener for Listener {
+        fn expired(&self, _: KeyspaceId, _: &[u8]) {}
+
+        fn needs_every_expiry(&self) -> bool {
+            false
+        }
+    }
+
+    for compaction in [CompactionStyle::Leveled, CompactionStyle::Tiered] {
+        let mut lab = Lab::new(LsmConfig { compaction, ..config() });
+        let listener = Arc::new(Listener);
+        lab.engine.listen(KS..KeyspaceId(1), Arc::downgrade(&listener) as _);
+        let soon = lab.host.env.clock.now().plus(10_000);
+        (0..6000).for_each(|key| lab.put(mix(key), (key % 6 > 0).then_some(soon)));
+        lab.flush();
+        let before = lab.stat("data_bytes");
+        lab.pass(Duration::from_secs(15));
+        while lab.host.wait(lab.engine.remove_due(100)).unwrap() {}
+        for _ in 0..4 {
+            lab.pass(Duration::from_secs(1));
+            let len = lab.host.wait(lab.engine.keyspace_len(KS)).unwrap().entries;
+            assert!((950..=1000).contains(&len), "{len} keys, {compaction:?}");
+        }
+        let after = lab.stat("data_bytes");
+        assert!(after < before / 3, "{after} of {before}, {compaction:?}");
+        lab.check();
+    }
 }
 
 #[test]

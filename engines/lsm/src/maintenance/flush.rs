@@ -138,7 +138,7 @@ fn can_be_widened(tree: &Tree, failed: &Batch) -> bool {
     let kept_bytes = |memtables: &[Arc<Memtable>], keyspaces| {
         let mut gc = VersionGc::of_flush(tree, range_deletes_of(memtables), keyspaces);
         let mut bytes = 0;
-        let visited = visit_kept(memtables, &mut gc, |key, kept| {
+        let visited = visit_kept(tree, memtables, &mut gc, |key, kept| {
             bytes += key.len() + kept.stored_len();
             Ok(())
         });
@@ -228,7 +228,7 @@ fn build(
     let mut versions = 0;
     // Whether the new blocks fit into the cache once the memtable's memory is free.
     let is_cached = tree.budget.has_room(0);
-    visit_kept(&batch.memtables, &mut gc, |key, kept| {
+    visit_kept(tree, &batch.memtables, &mut gc, |key, kept| {
         if is_cached {
             builder.note_hot_version();
         }
@@ -248,6 +248,7 @@ fn build(
 
 /// Visits the versions of memtables that a flush writes.
 fn visit_kept(
+    tree: &Tree,
     memtables: &[Arc<Memtable>],
     gc: &mut VersionGc,
     mut visit: impl FnMut(&[u8], &Found<'_>) -> Result<()>,
@@ -256,10 +257,11 @@ fn visit_kept(
     let all = StoredRange::all();
     let mut merge = MergeIter::new(memtables.iter(), &no_tables, &all, Direction::Forward);
     let mut blocks = LoadedBlocks::default();
+    // No older memtable is left. The view is not held, so that compactions can free their inputs.
+    let may_lie_below = |key: &[u8]| tree.view.load().table_set.may_hold(key);
     expect_loaded(merge.start(&mut blocks))?;
     while let Some((key, found)) = merge.current() {
-        // Tombstones are kept: the tables may hold older versions of their keys.
-        if let Some(kept) = gc.decide(key, &found, |_| true) {
+        if let Some(kept) = gc.decide(key, &found, may_lie_below) {
             visit(key, &kept)?;
         }
         expect_loaded(merge.advance(&mut blocks))?;

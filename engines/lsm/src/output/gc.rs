@@ -3,9 +3,10 @@
 //! - A version is dropped if a newer version of its key, or a range delete, hides it from every
 //!   reader, including the open snapshots.
 //! - A tombstone is dropped if no older version of its key can be in other tables, and no snapshot
-//!   is older than it.
+//!   is older than it. The filters decide that, and not only the key ranges: the estimate of a
+//!   keyspace's length takes one entry off for each tombstone.
 //! - An expired entry is treated as a tombstone once it has expired for all open snapshots, unless
-//!   a listener, a feed or a count still has to learn of it.
+//!   a listener, a feed or a count needs it removed by a write.
 //! - All versions of a physical keyspace are dropped if no keyspace is mapped to it, also after a
 //!   crash. For that the manifest must contain the clear: its log record may not be durable.
 //!
@@ -61,7 +62,7 @@ impl OpenReaders {
             let mut writer = tree.lock_writer();
             let current = Arc::clone(&tree.view.load().keyspaces);
             let now = tree.clock.now();
-            let collects_expired = tree.logs_expiries();
+            let collects_expired = tree.keeps_expired();
             if !collects_expired {
                 writer.tally.note_dropping(now);
             }

@@ -10,7 +10,7 @@ use super::sst::Table;
 use super::sst::hole::Hole;
 use crate::config::LEVELS;
 use crate::records::expiring::Due;
-use crate::records::key::StoredRange;
+use crate::records::key::{StoredRange, key_hash};
 use crate::records::range_deletes::{RangeDelete, RangeDeletes};
 
 /// The tables of the tree. It is immutable: a flush or a compaction makes a new one.
@@ -117,6 +117,13 @@ impl TableSet {
         key: &'a [u8],
     ) -> impl Iterator<Item = &'a Arc<Table>> + 'a {
         self.runs().filter_map(|run| run.table_with(key))
+    }
+
+    /// Whether a table or a hole may have a version of a key. It reads no block.
+    pub(crate) fn may_hold(&self, key: &[u8]) -> bool {
+        let hash = key_hash(key);
+        self.tables_with(key).any(|table| table.may_contain(hash))
+            || self.holes.iter().any(|hole| hole.may_hold(key))
     }
 
     /// The tables of a level below level 0 whose key ranges overlap `smallest..=largest`.

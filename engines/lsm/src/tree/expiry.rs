@@ -14,6 +14,14 @@ impl Tree {
         self.config.exact_len || self.core.has_feeds() || self.inventory.is_wanted()
     }
 
+    /// Whether flushes and compactions keep an expired entry until they meet its tombstone.
+    ///
+    /// For a listener each such entry gets one. If the entry went first, its tombstone would take
+    /// a live key off the estimate of the length. On a full device the space counts more.
+    pub(crate) fn keeps_expired(&self) -> bool {
+        self.logs_expiries() || self.listeners.is_used() && !self.lacks_space()
+    }
+
     /// Whether the expiry job removes entries as soon as they expire.
     #[inline]
     pub(crate) fn expires_on_time(&self) -> bool {

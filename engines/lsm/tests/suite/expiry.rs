@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ferrokit_engine::{
-    Bulk, Change, ChangeBatch, Changes, Durability, KeyspaceId, KvEngine, KvEngineExt, UnixMillis,
-    WriteOptions,
+    Bulk, Change, ChangeBatch, Changes, Checkpoint, Durability, KeyspaceId, KvEngine, KvEngineExt,
+    UnixMillis, WriteOptions,
 };
 use ferrokit_lsm::{LsmConfig, LsmEngine};
 use ferrokit_storage::sim::SimMachine;
@@ -82,6 +82,26 @@ fn a_change_feed_reports_expiries_on_time() {
             );
         }
     }
+}
+
+#[test]
+fn keys_that_are_gone_before_their_flush_leave_the_length_alone() {
+    let machine = SimMachine::new(61);
+    let host = machine.host();
+    let engine = LsmEngine::open(&host, LsmConfig::new("data")).unwrap();
+    let now = host.env.clock.now();
+    (0..1000).for_each(|key| put(&host, &engine, key * 5, now.plus(1 << 30)));
+    host.wait(engine.flush()).unwrap();
+    for key in (0..5000_u32).filter(|key| key % 5 > 0) {
+        put(&host, &engine, key, now.plus(1000));
+        if key % 2 == 0 {
+            host.wait(engine.delete(KS, &key.to_be_bytes(), &MEMORY)).unwrap();
+        }
+    }
+    machine.clock().set_wall(now.plus(1000));
+    host.wait(engine.flush()).unwrap();
+    let len = host.wait(engine.keyspace_len(KS)).unwrap().entries;
+    assert!((950..=1000).contains(&len), "{len}");
 }
 
 #[test]

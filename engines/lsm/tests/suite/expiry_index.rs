@@ -283,3 +283,45 @@ fn the_job_stands_in_for_a_listener_that_removes_nothing() {
     store.host.settle();
     assert_eq!(store.reports.0.load(Ordering::Relaxed), 4001);
 }
+
+/// Lets 10,000 keys expire among 1,000 that stay, and checks the length after each step.
+fn check_length_during_expiry(is_flushed_first: bool) {
+    let store = Store::open(SimMachine::new(7), config());
+    let flush = || store.host.wait(store.engine.flush()).unwrap();
+    let check = |live: u64| {
+        let len = store.host.wait(store.engine.keyspace_len(KS)).unwrap().entries;
+        assert!((live * 9 / 10..=11_000).contains(&len), "{len} for {live} keys");
+    };
+    (0..1000).for_each(|key| store.put(key * 11, None, &OS).unwrap());
+    flush();
+    for key in (0..11_000).filter(|key| key % 11 > 0) {
+        store.put(key, Some(START.plus((1 + key % 4) * 1000)), &OS).unwrap();
+    }
+    if is_flushed_first {
+        store.host.wait(store.engine.as_compaction().unwrap().compact_all()).unwrap();
+    }
+    for step in 1..=4 {
+        let live = 11_000 - step * 2500;
+        assert_eq!(store.remove_until(step * 1000), 2500);
+        check(live);
+        if step % 2 == 0 {
+            flush();
+            check(live);
+        }
+        while store.host.background.step() {
+            check(live);
+        }
+    }
+    let len = store.host.wait(store.engine.keyspace_len(KS)).unwrap().entries;
+    assert!(len <= 1100, "{len} at the end");
+}
+
+#[test]
+fn the_length_keeps_the_live_keys_while_others_expire_in_a_memtable() {
+    check_length_during_expiry(false);
+}
+
+#[test]
+fn the_length_keeps_the_live_keys_while_others_expire_in_a_table() {
+    check_length_during_expiry(true);
+}
