@@ -11,6 +11,7 @@
 use std::ops::{Bound, Range};
 use std::sync::{Arc, Weak};
 
+use ferrokit_engine::expiries::{DelegatedRemoval, Remover};
 use ferrokit_engine::{
     BatchOp, Bulk, Capabilities, Change, Changes, Checkpoint, CommitTicket, Compaction, Direction,
     Durability, EditBatch, EditBatches, EditValue, Entry, Error, Expiries, ExpiryListener,
@@ -492,6 +493,16 @@ impl Expiries for LogMapEngine {
 
     fn summary(&self, keyspace: KeyspaceId) -> Option<ExpirySummary> {
         self.store.lock().tables.expiries.get(&keyspace)?.summary()
+    }
+
+    fn as_delegated_removal(&self) -> Option<&dyn DelegatedRemoval> {
+        Some(self)
+    }
+}
+
+impl DelegatedRemoval for LogMapEngine {
+    fn remove_due_with<'a>(&'a self, budget: usize, remover: &'a dyn Remover) -> Op<'a, bool> {
+        Op::start(self.store.remove_due_with(budget.max(1), remover))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The removal of expired entries. Their index lies in the tables, so the replay rebuilds it.
 
+use ferrokit_engine::expiries::Remover;
 use ferrokit_engine::{
     Change, Delta, Durability, Entry, KeyspaceId, Result, UnixMillis, WriteBatch,
 };
@@ -31,6 +32,27 @@ impl Store {
             self.remove_expired(state, keyspace, &keys);
             budget -= keys.len();
         }
+    }
+
+    /// Has `remover` remove up to `budget` entries that are due by its time. Returns whether more
+    /// are left.
+    pub(crate) async fn remove_due_with(
+        &self,
+        budget: usize,
+        remover: &dyn Remover,
+    ) -> Result<bool> {
+        let began = remover.until();
+        let first_due = || self.lock().tables.first_due(began.min(remover.until()));
+        for _ in 0..budget {
+            self.core.check_open("remove_due")?;
+            let Some((keyspace, key, expire_at)) = first_due() else { return Ok(false) };
+            if expire_at <= self.clock.now() {
+                self.remove_due(1, expire_at).await?;
+            } else if !remover.remove(keyspace, &key).await? {
+                self.lock().tables.forget_expiry(keyspace, &key, expire_at);
+            }
+        }
+        Ok(first_due().is_some())
     }
 
     /// Removes the expired entries that a batch would replace without a report.

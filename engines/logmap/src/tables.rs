@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
+use std::sync::Arc;
 
 use ferrokit_engine::expiries::{DueQueue, ExpiryOrder};
 use ferrokit_engine::{Change, Delta, Entry, KeyEdit, KeyspaceId, PartitionId, UnixMillis, Usage};
@@ -99,6 +100,21 @@ impl Tables {
 
     pub(crate) fn get(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<&Stored> {
         self.table(keyspace)?.get(key)
+    }
+
+    /// The entry that expires first, if it does by `until`.
+    pub(crate) fn first_due(
+        &self,
+        until: UnixMillis,
+    ) -> Option<(KeyspaceId, Arc<[u8]>, UnixMillis)> {
+        let keyspace = self.due.due(until).next()?;
+        let order = self.expiries.get(&keyspace)?;
+        Some((keyspace, Arc::clone(order.expired(until).next()?), order.first()?))
+    }
+
+    /// Takes a key out of the index of expiries, unless its expiry has changed.
+    pub(crate) fn forget_expiry(&mut self, keyspace: KeyspaceId, key: &[u8], at: UnixMillis) {
+        self.index(keyspace, key, Some(at), None);
     }
 
     /// Applies a change that was logged at position `at`. A clear returns the removed table.

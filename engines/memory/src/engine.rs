@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
+use ferrokit_engine::expiries::{DelegatedRemoval, Remover};
 use ferrokit_engine::{
     Bulk, Capabilities, Change, ChangeFeed, ChangePosition, Changes, Checkpoint, CheckpointInfo,
     CommitTicket, Delta, DeltaFeed, Direction, Durability, EditBatch, EditBatches, EditValue,
@@ -553,6 +554,31 @@ impl Expiries for MemoryEngine {
 
     fn summary(&self, keyspace: KeyspaceId) -> Option<ExpirySummary> {
         self.shared.state().tables_in(keyspace..=keyspace).next()?.1.expiries().summary()
+    }
+
+    fn as_delegated_removal(&self) -> Option<&dyn DelegatedRemoval> {
+        Some(self)
+    }
+}
+
+impl DelegatedRemoval for MemoryEngine {
+    fn remove_due_with<'a>(&'a self, budget: usize, remover: &'a dyn Remover) -> Op<'a, bool> {
+        Op::start(async move {
+            let began = remover.until();
+            let first_due = || {
+                let until = began.min(remover.until());
+                self.shared.open_state("remove_due").map(|state| state.first_due(until))
+            };
+            for _ in 0..budget.max(1) {
+                let Some((keyspace, key, expire_at)) = first_due()? else { return Ok(false) };
+                if expire_at <= self.now() {
+                    self.remove_due(1).await?;
+                } else if !remover.remove(keyspace, &key).await? {
+                    self.shared.state().forget_expiry(keyspace, key, expire_at);
+                }
+            }
+            Ok(first_due()?.is_some())
+        })
     }
 }
 

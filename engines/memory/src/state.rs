@@ -437,6 +437,20 @@ impl State {
         expired.into_iter().flat_map(|(keyspace, key)| self.expire(keyspace, &[key], now)).collect()
     }
 
+    /// The record that expires first, if it does by `until`.
+    pub(crate) fn first_due(&self, until: UnixMillis) -> Option<(KeyspaceId, Key, UnixMillis)> {
+        let keyspace = self.due.due(until).next()?;
+        let table = self.tables.get(&keyspace)?;
+        Some((keyspace, Arc::clone(table.expired(until).next()?), table.expiries().first()?))
+    }
+
+    /// Takes a key out of the order of expiries, unless its expiry has changed.
+    pub(crate) fn forget_expiry(&mut self, keyspace: KeyspaceId, key: Key, at: UnixMillis) {
+        if self.tables.contains_key(&keyspace) {
+            self.change_table(keyspace, |table| table.forget_expiry(key, at));
+        }
+    }
+
     /// Removes expired records. While the change log is full they stay, and are marked as expired
     /// forever.
     fn expire(&mut self, keyspace: KeyspaceId, keys: &[Key], now: UnixMillis) -> Vec<Waker> {

@@ -38,7 +38,8 @@ impl Record {
 
 /// Records, and the order in which they expire.
 ///
-/// Invariant: `expiries` holds exactly one key for each record that has an expiry.
+/// Invariant: `expiries` holds exactly one key for each record that has an expiry, unless a
+/// [remover](ferrokit_engine::expiries::Remover) has declined it.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     records: Arc<Records>,
@@ -93,6 +94,10 @@ impl Table {
     /// The keys that have expired at `now`, the earliest first.
     pub(crate) fn expired(&self, now: UnixMillis) -> impl Iterator<Item = &Key> {
         self.expiries.expired(now)
+    }
+
+    pub(crate) fn forget_expiry(&mut self, key: Key, at: UnixMillis) {
+        self.expiries.change(key, Some(at), None);
     }
 
     /// Marks a record as expired, whatever the time is.

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
+use ferrokit_engine::expiries::{DelegatedRemoval, Remover};
 use ferrokit_engine::{
     BatchOp, Bulk, Capabilities, ChangeFeed, ChangePosition, Changes, Checkpoint, CheckpointInfo,
     CommitTicket, Compaction, DeltaFeed, Durability, Edit, EditBatch, EditBatches, EditValue,
@@ -447,11 +448,22 @@ impl Expiries for DashEngine {
 
     fn remove_due(&self, budget: usize) -> Op<'_, bool> {
         self.check_open("remove_due")
-            .map_or_else(Op::err, |()| Op::pending(self.store.remove_due(budget)))
+            .map_or_else(Op::err, |()| Op::pending(self.store.remove_due(budget, None)))
     }
 
     fn summary(&self, keyspace: KeyspaceId) -> Option<ExpirySummary> {
         self.store.expiry_summary(keyspace)
+    }
+
+    fn as_delegated_removal(&self) -> Option<&dyn DelegatedRemoval> {
+        Some(self)
+    }
+}
+
+impl DelegatedRemoval for DashEngine {
+    fn remove_due_with<'a>(&'a self, budget: usize, remover: &'a dyn Remover) -> Op<'a, bool> {
+        self.check_open("remove_due")
+            .map_or_else(Op::err, |()| Op::pending(self.store.remove_due(budget, Some(remover))))
     }
 }
 

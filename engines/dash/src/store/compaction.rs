@@ -83,7 +83,7 @@ impl Store {
     /// Frees cleared and expired entries, and does one compaction however little is free.
     pub(crate) async fn compact_all(&self) -> Result<()> {
         self.maintain_until(|| Ok(false)).await?;
-        self.remove_due(usize::MAX).await?;
+        self.remove_due(usize::MAX, None).await?;
         let allocator = &self.heap.space.allocator;
         if allocator.is_marking() {
             return Err(self

@@ -3,7 +3,7 @@
 //!
 //! Invariant: for each audited entry that expires, some place in its segment has a time for its home
 //! that is no later. So a delete, a later expiry, a clear and a merge change nothing here. The times of
-//! a segment rise only while all its buckets are latched.
+//! a segment rise only while all its buckets are latched. An entry that a remover has declined is exempt.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

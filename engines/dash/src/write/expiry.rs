@@ -1,8 +1,10 @@
 //! Keeps the [index of expiries](crate::table::expiry_index) current, and removes what is due.
 
-use ferrokit_engine::{Change, Delta, UnixMillis};
+use std::collections::BTreeSet;
 
-use super::{Writer, deltas};
+use ferrokit_engine::{Change, Delta, KeyspaceId, UnixMillis};
+
+use super::{Heap, Writer, deltas};
 use crate::pool::Step;
 use crate::pool::commit::Commit;
 use crate::table::expiry_index::{HomeTimes, Place};
@@ -11,6 +13,30 @@ use crate::table::record::Record;
 use crate::table::segment::{HashRange, Location, Segment, prefetch_record};
 use crate::table::slot::Slot;
 use crate::table::{Table, Tally};
+
+/// What a [remover](ferrokit_engine::expiries::Remover) wants of a visit to a segment.
+pub(crate) struct Delegation {
+    /// The entries that expire by this time are due.
+    pub(crate) until: UnixMillis,
+    /// The entries that the index forgets.
+    pub(crate) declined: BTreeSet<DueEntry>,
+}
+
+/// An entry that is due for a remover, and has not expired by the engine's clock.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DueEntry {
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) key: Vec<u8>,
+    expire_at: UnixMillis,
+}
+
+/// The result of a visit to a segment.
+#[derive(Default)]
+pub(crate) struct Visited {
+    pub(crate) removed: usize,
+    /// They are still in the index.
+    pub(crate) due: Vec<DueEntry>,
+}
 
 impl<'a> Writer<'a, '_> {
     /// Notes that the expiry of a key has changed. Its home is latched, in the segment of `range`.
@@ -50,9 +76,15 @@ impl<'a> Writer<'a, '_> {
         Ok(())
     }
 
-    /// Removes the expired entries of the homes that are due at a place. Returns how many.
-    pub(crate) fn remove_due(&mut self, table: &'a Table, place: Place) -> Step<usize> {
-        let index = &self.heap.expiries;
+    /// Removes the expired entries of the homes that are due at a place.
+    pub(crate) fn remove_due(
+        &mut self,
+        table: &'a Table,
+        place: Place,
+        delegation: Option<&Delegation>,
+    ) -> Step<Visited> {
+        let heap = self.heap;
+        let index = &heap.expiries;
         let (segment, _latches) = match self.latch_segment(table, KeyHash(place.hash)) {
             Ok(Some(latched)) => latched,
             Ok(None) => {
@@ -61,35 +93,50 @@ impl<'a> Writer<'a, '_> {
                 if table.directory.is_empty() {
                     index.set(place, HomeTimes::NONE);
                 }
-                return Ok(0);
+                return Ok(Visited::default());
             }
             Err(stop) => {
                 stop.into_damage()?;
                 index.set(place, HomeTimes::NONE);
-                return Ok(0);
+                return Ok(Visited::default());
             }
         };
         let own = Place::of(table, segment.range());
         let mut times = index.get(place).join(&index.get(own));
-        let homes = times.take_due(self.heap.clock.now());
+        let homes = times.take_due(delegation.map_or_else(|| heap.clock.now(), |it| it.until));
         let slots = homes.into_iter().flat_map(|home| segment.slots_of_home(home));
-        let removed =
-            self.remove_expired(table, segment, slots, |home, at| _ = times.note(home, at))?;
+        let mut due = Vec::new();
+        let keep = |location, slot: Slot, record: Record| {
+            if let Some((delegation, expire_at)) = delegation.zip(record.expire_at())
+                && expire_at <= delegation.until
+            {
+                let Some((_, key)) = sound_key(heap, segment, (location, slot), record) else {
+                    return;
+                };
+                let entry = DueEntry { keyspace: table.keyspace(), key, expire_at };
+                if delegation.declined.contains(&entry) {
+                    return;
+                }
+                due.push(entry);
+            }
+            times.note(slot.tag().home(), record.expire_at());
+        };
+        let removed = self.remove_expired(table, segment, slots, keep)?;
         index.set(own, times);
         if place != own {
             index.set(place, HomeTimes::NONE);
         }
-        Ok(removed)
+        Ok(Visited { removed, due })
     }
 
-    /// Removes the expired entries among `slots`, and returns how many. `keep` gets the home and the
-    /// expiry of the others. All buckets of the segment are latched.
+    /// Removes the expired entries among `slots`, and returns how many. `keep` gets the others.
+    /// All buckets of the segment are latched.
     pub(super) fn remove_expired(
         &mut self,
         table: &Table,
         segment: Segment<'_>,
         slots: impl Iterator<Item = (Location, Slot)>,
-        mut keep: impl FnMut(usize, Option<UnixMillis>),
+        mut keep: impl FnMut(Location, Slot, Record),
     ) -> Step<usize> {
         let heap = self.heap;
         let expiring: Vec<_> = slots.filter(|(_, slot)| slot.expires()).collect();
@@ -102,16 +149,12 @@ impl<'a> Writer<'a, '_> {
         for (location, slot) in expiring {
             let Some(record) = self.load_if_sound(slot)? else { continue };
             if !record.is_expired(|| now) {
-                keep(slot.tag().home(), record.expire_at());
+                keep(location, slot, record);
                 continue;
             }
-            let mut key = Vec::new();
-            let hash = record.hash(&heap.pool, heap.seed, &mut key);
-            if segment.tag(hash) != slot.tag() {
-                let message = "a slot and the key of its record disagree";
-                heap.pool.note_damage(&heap.pool.corrupt(message, segment.slot_at(location)));
+            let Some((hash, key)) = sound_key(heap, segment, (location, slot), record) else {
                 continue;
-            }
+            };
             commit.store(segment.slot_at(location), Slot::EMPTY.0);
             if wants_changes {
                 let change = Change::Expired { keyspace: table.keyspace(), key: &key };
@@ -154,4 +197,21 @@ impl<'a> Writer<'a, '_> {
             Ok(None)
         })
     }
+}
+
+/// The hash and the key of a record. `None` if its slot disagrees, which is damage.
+fn sound_key(
+    heap: &Heap,
+    segment: Segment<'_>,
+    (location, slot): (Location, Slot),
+    record: Record,
+) -> Option<(KeyHash, Vec<u8>)> {
+    let mut key = Vec::new();
+    let hash = record.hash(&heap.pool, heap.seed, &mut key);
+    if segment.tag(hash) != slot.tag() {
+        let message = "a slot and the key of its record disagree";
+        heap.pool.note_damage(&heap.pool.corrupt(message, segment.slot_at(location)));
+        return None;
+    }
+    Some((hash, key))
 }

@@ -21,7 +21,7 @@ pub(crate) mod batch;
 mod catalog;
 pub(crate) mod deltas;
 mod edit;
-mod expiry;
+pub(crate) mod expiry;
 pub(crate) mod lanes;
 pub(crate) mod moves;
 mod repair;

@@ -82,7 +82,8 @@ impl<'a> Writer<'a, '_> {
     pub(super) fn make_room(&mut self, table: &'a Table, old: Segment<'a>) -> Step<()> {
         drop(spin_locked(&self.heap.split_pause));
         let Some(_latches) = old.latch_all() else { return Ok(()) };
-        if self.remove_expired(table, old, old.slots(), |_, _| {})? >= SEGMENT_SLOTS / EXPIRED_SHARE
+        if self.remove_expired(table, old, old.slots(), |_, _, _| {})?
+            >= SEGMENT_SLOTS / EXPIRED_SHARE
         {
             return Ok(());
         }

@@ -11,11 +11,11 @@ use ferrokit_storage::sim::{CrashMode, SimMachine};
 
 use crate::common::{KS, WRITE, begin, get, poll, start, stat, wrap};
 
+const DURABLE: [&str; 4] = ["lsm", "hybridlog", "dash", "logmap"];
 const OTHER: KeyspaceId = KeyspaceId(1);
 /// Where the inner engine has the entries of `KS`.
 const INNER_KS: KeyspaceId = KeyspaceId(2);
 const SOON: UnixMillis = UnixMillis(3_000_000_000_000);
-const LOGGED: WriteOptions = WriteOptions::with_durability(Durability::Os);
 
 #[derive(Default)]
 struct Reports(Mutex<Vec<u8>>);
@@ -72,9 +72,14 @@ impl Store {
         self.machine.host().wait(op).unwrap()
     }
 
+    fn logged(&self) -> WriteOptions {
+        let strongest = self.engine.capabilities().strongest_durability;
+        WriteOptions::with_durability(strongest.min(Durability::Os))
+    }
+
     fn put(&self, keyspace: KeyspaceId, keys: Range<u8>) {
         for key in keys {
-            self.wait(self.engine.put(keyspace, &[key], b"v", Some(SOON), &LOGGED));
+            self.wait(self.engine.put(keyspace, &[key], b"v", Some(SOON), &self.logged()));
         }
     }
 
@@ -110,15 +115,20 @@ impl Store {
 }
 
 fn stores() -> impl Iterator<Item = Store> {
-    ["lsm", "hybridlog"].into_iter().map(|name| Store::open(name, SimMachine::new(1)))
+    DURABLE.into_iter().map(|name| Store::open(name, SimMachine::new(1)))
+}
+
+/// For the tests that do not restart.
+fn stores_and_memory() -> impl Iterator<Item = Store> {
+    stores().chain(std::iter::once_with(|| Store::open("memory", SimMachine::new(1))))
 }
 
 #[test]
 fn views_keep_what_is_removed_or_cleared() {
-    for store in stores() {
+    for store in stores_and_memory() {
         store.put(KS, 0..5);
         let before_clear = start(&store.engine, BeginOptions::default());
-        store.wait(store.engine.clear_keyspace(KS, &LOGGED));
+        store.wait(store.engine.clear_keyspace(KS, &store.logged()));
         store.put(KS, 5..10);
         let transaction = begin(&store.engine, Isolation::Serializable);
         let snapshot = store.wait(store.engine.snapshot());
@@ -132,15 +142,15 @@ fn views_keep_what_is_removed_or_cleared() {
 
 #[test]
 fn an_edit_is_indexed_and_a_transaction_reports_what_it_replaces() {
-    for store in stores() {
+    for store in stores_and_memory() {
         store.put(KS, 0..1);
-        store.wait(store.engine.set(KS, &[1], b"v"));
+        store.wait(store.engine.put(KS, &[1], b"v", None, &store.logged()));
         let mut limit = |_: Option<Parts<'_>>, _: &mut Edit| Update::Put { expire_at: Some(SOON) };
-        store.wait(store.engine.edit(KS, &[1], &[], &LOGGED, &mut limit));
+        store.wait(store.engine.edit(KS, &[1], &[], &store.logged(), &mut limit));
         store.expire();
         let mut transaction = begin(&store.engine, Isolation::Serializable);
         transaction.put(KS, &[0], b"new", None).unwrap();
-        store.wait(transaction.commit(&LOGGED));
+        store.wait(transaction.commit(&store.logged()));
         store.expect_expiry_of(0..2);
     }
 }
@@ -157,7 +167,7 @@ fn an_ingestion_is_indexed() {
 
 #[test]
 fn a_refused_removal_is_repeated() {
-    let indexed = stores().inspect(|store| store.put(KS, 0..3));
+    let indexed = stores_and_memory().inspect(|store| store.put(KS, 0..3));
     for store in indexed.chain(stores().map(|store| store.with_unindexed(KS, 0..3))) {
         let mut transaction = start(&store.engine, BeginOptions::default());
         Transaction::delete(&mut transaction, KS, &[1]).unwrap();
@@ -171,9 +181,9 @@ fn a_refused_removal_is_repeated() {
 
 #[test]
 fn a_damaged_header_holds_up_no_other_entry() {
-    for store in stores() {
+    for store in stores_and_memory() {
         let early = Some(UnixMillis(1 << 42));
-        store.wait(store.inner.put(INNER_KS, &[9], b"no header", early, &LOGGED));
+        store.wait(store.inner.put(INNER_KS, &[9], b"no header", early, &store.logged()));
         store.put(KS, 0..3);
         store.expect_expiry_of(0..3);
     }
@@ -193,7 +203,7 @@ fn an_entry_that_a_remover_misses_stays_in_the_index() {
         }
     }
 
-    for store in stores() {
+    for store in stores_and_memory() {
         store.put(KS, 0..3);
         let index = store.inner.as_expiries().unwrap().as_delegated_removal().unwrap();
         assert!(store.wait(index.remove_due_with(16, &Missing)));
@@ -211,6 +221,8 @@ fn the_backfill_runs_once_after_each_writer_without_the_index() {
             assert!(store.index().summary(keyspace).is_some());
             store.try_remove_due().unwrap();
             store = store.crash(CrashMode::DropUnsynced);
+            // dash fills its index in the background. No job runs the backfill.
+            store.machine.host().settle();
             assert_eq!(store.index().next_due(), Some(SOON));
         }
         store.expect_expiry_of(0..100);
@@ -243,7 +255,7 @@ fn a_tombstone_of_an_earlier_release_is_removed_without_a_report() {
 
 #[test]
 fn feeds_and_transactions_do_not_notice_the_backfill() {
-    for store in stores() {
+    for store in stores().filter(|store| store.engine.capabilities().changes) {
         let store = store.with_unindexed(KS, 0..20);
         let mut feed = store.wait(store.engine.as_changes().unwrap().subscribe(None));
         let mut transaction = begin(&store.engine, Isolation::Serializable);
@@ -264,7 +276,7 @@ fn a_swap_hides_nothing_from_the_backfill() {
             let store = store.with_unindexed(KS, 100..140).with_unindexed(OTHER, 0..100);
             (0..steps).for_each(|_| _ = store.wait(store.index().remove_due(16)));
             _ = poll(&mut store.index().remove_due(1));
-            store.wait(store.engine.swap_keyspaces(KS, OTHER, &LOGGED));
+            store.wait(store.engine.swap_keyspaces(KS, OTHER, &store.logged()));
             store.expect_expiry_of(0..140);
         }
     }
@@ -308,7 +320,7 @@ fn an_unlogged_write_hides_nothing_from_the_backfill() {
 
 #[test]
 fn the_backfill_survives_a_power_cut_at_every_io() {
-    for name in ["lsm", "hybridlog"] {
+    for name in DURABLE {
         for cut in 0.. {
             let store = Store::open(name, SimMachine::new(1)).with_unindexed(KS, 0..40);
             store.machine.crash_at(store.machine.io_count() + cut);
