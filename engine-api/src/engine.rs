@@ -265,6 +265,7 @@ pub trait KvEngine: KvRead {
     ///
     /// Even at [`Durability::Memory`], a crash that undoes it also undoes all later writes and
     /// removals of expired entries. Otherwise they would hit the entries of the other keyspace.
+    /// The swap may survive a crash that undoes earlier writes or clears at that durability.
     ///
     /// # Errors
     /// As [`put`](Self::put).

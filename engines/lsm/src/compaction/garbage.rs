@@ -207,8 +207,29 @@ pub(super) fn most_garbage(context: &PickContext<'_>) -> Option<Compaction> {
     };
     match most_garbage(&deletes, DELETES_SHARE) {
         Some((_, level, table)) => context.push_down(level, table),
-        None => empty_value_files(context),
+        None => above_expired(context).or_else(|| empty_value_files(context)),
     }
+}
+
+/// Pushes down a table above one whose expired entries wait for their tombstones. The tombstones of
+/// a few long values are too few for the other rules.
+fn above_expired(context: &PickContext<'_>) -> Option<Compaction> {
+    let by = context.readers.replaced_by()?;
+    let has_much_expired = |table: &Table| {
+        let facts = table.properties();
+        let expired = facts.hints.as_ref().map_or(0, |hints| hints.expiries.expired_by(by));
+        expired as f64 >= facts.raw_bytes.max(1) as f64 * REWRITE_SHARE
+            && !context.readers.has_snapshot_before(facts.sequence_max)
+    };
+    let highest = usize::from(!context.writers_idle);
+    let mut tables = context.table_set.tables().filter(|(_, table)| has_much_expired(table));
+    tables.find_map(|(level, table)| {
+        // The lowest first, so that newer tables cannot keep the tombstones from arriving.
+        (highest..level).rev().find_map(|above| {
+            let newer = context.table_set.level(above).iter().rfind(|it| overlap(it, table))?;
+            Some(context.push_down(above, newer))
+        })?
+    })
 }
 
 /// Whether the remaining values should be moved out of a value file.

@@ -385,18 +385,47 @@ fn expired_entries_are_dropped_without_a_write() {
     lab.check();
 }
 
+struct Listener;
+
+impl ExpiryListener for Listener {
+    fn expired(&self, _: KeyspaceId, _: &[u8]) {}
+
+    fn needs_every_expiry(&self) -> bool {
+        false
+    }
+}
+
+#[test]
+fn with_a_listener_a_few_long_values_free_their_space_when_they_expire() {
+    for compaction in [CompactionStyle::Leveled, CompactionStyle::Tiered] {
+        let mut lab = Lab::new(LsmConfig { compaction, ..config() });
+        let listener = Arc::new(Listener);
+        lab.engine.listen(KS..KeyspaceId(1), Arc::downgrade(&listener) as _);
+        let soon = Some(lab.host.env.clock.now().plus(10_000));
+        let options = WriteOptions::with_durability(Durability::Memory);
+        for key in 0..8000 {
+            lab.put(mix(key), None);
+            if key % 80 == 0 {
+                let key = [&mix(key).to_be_bytes()[..], b"long"].concat();
+                let value = Vec::from_iter((0..2000).flat_map(|n| mix(n).to_le_bytes()));
+                lab.host.wait(lab.engine.put(KS, &key, &value, soon, &options)).unwrap();
+            }
+        }
+        lab.host.wait(lab.engine.as_compaction().unwrap().compact_all()).unwrap();
+        let before = lab.stat("data_bytes");
+        lab.pass(Duration::from_secs(15));
+        while lab.host.wait(lab.engine.remove_due(100)).unwrap() {}
+        (8000..8300).for_each(|key| lab.put(mix(key), None));
+        lab.flush();
+        (0..4).for_each(|_| lab.pass(Duration::from_secs(1)));
+        let after = lab.stat("data_bytes");
+        assert!(after + 1_000_000 < before, "{after} of {before}, {compaction:?}");
+        lab.check();
+    }
+}
+
 #[test]
 fn with_a_listener_expired_entries_go_with_their_tombstones() {
-    struct Listener;
-
-    impl ExpiryListener for Listener {
-        fn expired(&self, _: KeyspaceId, _: &[u8]) {}
-
-        fn needs_every_expiry(&self) -> bool {
-            false
-        }
-    }
-
     for compaction in [CompactionStyle::Leveled, CompactionStyle::Tiered] {
         let mut lab = Lab::new(LsmConfig { compaction, ..config() });
         let listener = Arc::new(Listener);

@@ -41,6 +41,8 @@ pub(crate) struct OpenReaders {
     collects_expired: bool,
     /// See [`Tree::reported_by`].
     reported_by: UnixMillis,
+    /// See [`Tree::waits_for_tombstones`].
+    waits_for_tombstones: bool,
     /// The maps that a reader may have.
     maps: Vec<Arc<KeyspaceMap>>,
     /// The physical keyspaces of their ordinary keyspaces, ascending.
@@ -83,6 +85,7 @@ impl OpenReaders {
             expired_by: open.iter().map(|it| it.opened_at).min().map_or(now, |at| at.min(now)),
             collects_expired,
             reported_by: tree.reported_by(),
+            waits_for_tombstones: tree.waits_for_tombstones(),
             maps,
             keyspaces,
             durable,
@@ -114,6 +117,11 @@ impl OpenReaders {
     /// Entries that expired before this time may be dropped. `None` if they are removed one by one.
     pub(crate) fn expired_by(&self) -> Option<UnixMillis> {
         (!self.collects_expired).then_some(self.expired_by.min(self.reported_by))
+    }
+
+    /// Entries that expired before this time have a newer version, which has to be merged with them.
+    pub(crate) fn replaced_by(&self) -> Option<UnixMillis> {
+        self.waits_for_tombstones.then_some(self.expired_by.min(self.reported_by))
     }
 
     /// Whether a snapshot sees the version `sequence`, and not the next one, `newer`.
@@ -200,9 +208,10 @@ impl VersionGc {
         }
         let is_expired = found.kind == Kind::Put
             && Entry::is_expired_at(found.expire_at, self.readers.expired_by);
-        let may_drop = |by| Entry::is_expired_at(found.expire_at, by);
-        if is_expired && !self.readers.expired_by().is_some_and(may_drop) {
-            if newer.is_none() && self.expired.len() < EXPIRED_MAX {
+        let expires_by = |by| Entry::is_expired_at(found.expire_at, by);
+        if is_expired && !self.readers.expired_by().is_some_and(expires_by) {
+            let is_replaced = newer.is_some() || self.readers.replaced_by().is_some_and(expires_by);
+            if !is_replaced && self.expired.len() < EXPIRED_MAX {
                 self.expired.push((StoredKey::from_slice(key), found.sequence));
             }
             return Some(*found);

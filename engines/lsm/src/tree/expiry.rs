@@ -15,11 +15,14 @@ impl Tree {
     }
 
     /// Whether flushes and compactions keep an expired entry until they meet its tombstone.
-    ///
-    /// For a listener each such entry gets one. If the entry went first, its tombstone would take
-    /// a live key off the estimate of the length. On a full device the space counts more.
     pub(crate) fn keeps_expired(&self) -> bool {
-        self.logs_expiries() || self.listeners.is_used() && !self.lacks_space()
+        self.logs_expiries() || self.waits_for_tombstones()
+    }
+
+    /// For a listener each expired entry gets a tombstone. If the entry went first, that would take
+    /// a live key off the estimate of the length. On a full device the space counts more.
+    pub(crate) fn waits_for_tombstones(&self) -> bool {
+        self.listeners.is_used() && !self.lacks_space()
     }
 
     /// Whether the expiry job removes entries as soon as they expire.
