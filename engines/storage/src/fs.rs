@@ -101,6 +101,11 @@ pub trait Fs: Send + Sync {
         false
     }
 
+    /// Returns whether all that is written to a new file takes memory of this process.
+    fn keeps_new_files_in_memory(&self) -> bool {
+        false
+    }
+
     /// The bytes that this process may still write on the device of `path`; `None` if that is not
     /// known. It is a hint: a quota or another process may leave fewer.
     fn free_bytes(&self, _path: &str) -> Option<u64> {
@@ -231,6 +236,15 @@ pub trait File: Send + Sync {
     /// # Errors
     /// `Io` (source `UnexpectedEof` if the file ends before that).
     fn read_at(&self, offset: u64, len: usize) -> Op<'static, Vec<u8>>;
+
+    /// As [`read_at`](Self::read_at), for a random read in far more data than the system can cache.
+    /// The backend may bypass the page cache, which takes less CPU time than a miss in it.
+    ///
+    /// # Errors
+    /// As [`read_at`](Self::read_at).
+    fn read_direct(&self, offset: u64, len: usize) -> Op<'static, Vec<u8>> {
+        self.read_at(offset, len)
+    }
 
     /// Reads exactly `len` bytes from `offset`, blocking the calling thread. Use it only if the
     /// thread has no other work ([`may_block`](ferrokit_engine::may_block)).

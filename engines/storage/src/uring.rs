@@ -9,6 +9,7 @@
 //!
 //! A read of bytes that are in the page cache needs neither: it is answered on the caller's thread.
 //! A thread with its own ring seldom tries that on a file whose bytes are often not cached.
+//! [`File::read_direct`] then bypasses the cache.
 //!
 //! Invariants: buffers and descriptors belong to the ring from the push to the completion, whatever
 //! becomes of the future; a ring never has more operations in flight than its completion queue
@@ -18,6 +19,7 @@
 //! is awaited before the next is begun.
 
 mod cache_probes;
+mod direct;
 mod event;
 mod file;
 mod request;

@@ -20,6 +20,15 @@ pub(crate) trait Backend: Send + Sync + 'static {
 
     fn read(&self, descriptor: &Arc<Descriptor>, offset: u64, len: usize) -> Op<'static, Vec<u8>>;
 
+    fn read_direct(
+        &self,
+        descriptor: &Arc<Descriptor>,
+        offset: u64,
+        len: usize,
+    ) -> Op<'static, Vec<u8>> {
+        self.read(descriptor, offset, len)
+    }
+
     fn write(
         &self,
         descriptor: &Arc<Descriptor>,
@@ -57,6 +66,13 @@ impl<B: Backend> File for PosixFile<B> {
             return Op::err(error);
         }
         self.backend.read(&self.descriptor, offset, len)
+    }
+
+    fn read_direct(&self, offset: u64, len: usize) -> Op<'static, Vec<u8>> {
+        if let Err(error) = self.descriptor.check_read(offset, len) {
+            return Op::err(error);
+        }
+        self.backend.read_direct(&self.descriptor, offset, len)
     }
 
     fn read_now(&self, offset: u64, len: usize) -> Result<Vec<u8>> {

@@ -71,6 +71,7 @@ pub(super) struct Disk {
     pub(super) next_moment: u64,
     pub(super) io_count: u64,
     pub(super) read_count: u64,
+    pub(super) direct_read_count: u64,
     pub(super) crash_at: Option<u64>,
     pub(super) is_frozen: bool,
 }

@@ -372,6 +372,11 @@ impl File for SimFile {
         })
     }
 
+    fn read_direct(&self, offset: u64, len: usize) -> Op<'static, Vec<u8>> {
+        self.disk.lock().direct_read_count += 1;
+        self.read_at(offset, len)
+    }
+
     fn write_at(&self, offset: u64, data: Vec<u8>) -> Op<'static, Vec<u8>> {
         let range = (offset, data.len() as u64);
         self.submit(OpKind::Write, range, move |disk, target, fault, moment| {

@@ -99,6 +99,11 @@ impl SimMachine {
         self.disk.lock().read_count
     }
 
+    /// Returns how many of those reads were [direct](crate::File::read_direct).
+    pub fn direct_read_count(&self) -> u64 {
+        self.disk.lock().direct_read_count
+    }
+
     /// Freezes the disk just before the mutating operation of this number.
     pub fn crash_at(&self, number: u64) {
         self.disk.lock().crash_at = Some(number);

@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 /// A miss outweighs so many hits. So probes become rare if more than a fifth of them miss.
 const MISS_WEIGHT: u8 = 4;
 const SCORE_MAX: u8 = 32;
+/// For direct reads a miss costs several times as much as the read, so they probe so many times less.
+const DIRECT_RARITY: u8 = 8;
 
 /// The recent probes of one file. A lost update only delays the adaptation.
 #[derive(Default)]
@@ -25,6 +27,15 @@ impl CacheProbes {
         let Some(left) = self.skips.load(Ordering::Relaxed).checked_sub(1) else { return false };
         self.skips.store(left, Ordering::Relaxed);
         true
+    }
+
+    /// As [`note`](Self::note), for a probe in place of a direct read.
+    pub(super) fn note_direct(&self, is_hit: bool) {
+        self.note(is_hit);
+        let skips = self.skips.load(Ordering::Relaxed);
+        if !is_hit && skips > 0 {
+            self.skips.store(skips.saturating_mul(DIRECT_RARITY), Ordering::Relaxed);
+        }
     }
 
     pub(super) fn note(&self, is_hit: bool) {
@@ -51,6 +62,13 @@ mod tests {
             probes.note(count % period != 0);
         }
         count
+    }
+
+    #[test]
+    fn probes_in_place_of_direct_reads_become_rarer_still() {
+        let probes = CacheProbes::default();
+        let probed = (0..10_000).filter(|_| !probes.take_skip()).map(|_| probes.note_direct(false));
+        assert!((20..60).contains(&probed.count()));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use ferrokit_engine::{Error, Result};
 use io_uring::types::FsyncFlags;
 use rustix::io::Errno;
 
+use super::direct::DirectRead;
 use crate::completion::Completer;
 use crate::posix::Descriptor;
 
@@ -17,6 +18,8 @@ const ATTEMPTS_MAX: u32 = 64;
 pub(super) enum Action {
     /// Fill the buffer from byte `done` on.
     Read { offset: u64, buffer: Vec<u8>, done: usize, completer: Completer<Vec<u8>> },
+    /// Read past the page cache, or else as `Read` does.
+    ReadDirect { read: DirectRead, completer: Completer<Vec<u8>> },
     /// Write the buffer from byte `done` on.
     Write { offset: u64, buffer: Vec<u8>, done: usize, completer: Completer<Vec<u8>> },
     /// `fdatasync` or `fsync`.
@@ -59,12 +62,17 @@ impl Request {
         Self { descriptor: Arc::clone(descriptor), action, attempts: 0 }
     }
 
+    pub(super) fn is_read(&self) -> bool {
+        matches!(self.action, Action::Read { .. } | Action::ReadDirect { .. })
+    }
+
     /// Leaks the buffer and the descriptor, which the kernel may still use. The completer is
     /// dropped, so that the future ends with an error.
     pub(super) fn leak(self) {
         std::mem::forget(self.descriptor);
         match self.action {
             Action::Read { buffer, .. } | Action::Write { buffer, .. } => std::mem::forget(buffer),
+            Action::ReadDirect { read, .. } => std::mem::forget(read),
             Action::Sync { .. } => {}
         }
     }
@@ -113,6 +121,13 @@ impl Request {
                 let action = Action::Read { offset, buffer, done, completer };
                 Outcome::Again(Self { descriptor, action, attempts })
             }
+            Action::ReadDirect { read, completer } => match read.finish(result) {
+                Ok(bytes) => Outcome::Finished(Finished::Bytes(completer, Ok(bytes))),
+                Err((offset, len)) => {
+                    let action = Action::Read { offset, buffer: vec![0; len], done: 0, completer };
+                    Outcome::Again(Self { descriptor, action, attempts })
+                }
+            },
             Action::Write { offset, buffer, done, completer } => {
                 let count = match result {
                     Ok(0) => Err(io::Error::from(io::ErrorKind::WriteZero)),

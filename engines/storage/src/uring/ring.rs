@@ -8,6 +8,7 @@
 
 #![allow(unsafe_code)]
 
+use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 use std::time::Duration;
@@ -24,6 +25,9 @@ const EVENT: u64 = u64::MAX;
 /// The most bytes in one read or write; the kernel's limit is a little above.
 const TRANSFER_BYTES_MAX: usize = 1 << 30;
 
+/// For each slot of a full ring, so many reads may wait.
+const HELD_PER_SLOT: usize = 16;
+
 /// The opcodes that this backend requires.
 const OPCODES: [u8; 4] =
     [opcode::Read::CODE, opcode::Write::CODE, opcode::Fsync::CODE, opcode::PollAdd::CODE];
@@ -34,6 +38,8 @@ pub(super) struct Ring {
     /// The requests in flight, indexed by the entry's user data.
     slots: Vec<Option<Request>>,
     free: Vec<usize>,
+    /// Reads that wait for a slot. There are none while a slot is free.
+    held: VecDeque<Request>,
     completions: Vec<(u64, i32)>,
     event_is_polled: bool,
 }
@@ -87,6 +93,7 @@ impl Ring {
             uring,
             slots: (0..capacity).map(|_| None).collect(),
             free: (0..capacity).rev().collect(),
+            held: VecDeque::new(),
             completions: Vec::with_capacity(capacity + 1),
             event_is_polled: false,
         })
@@ -126,6 +133,18 @@ impl Ring {
         Ok(())
     }
 
+    /// As [`push`](Self::push), but a read waits for a slot of a full ring. The device is busy anyway,
+    /// and another ring would cost two switches of threads.
+    pub(super) fn push_or_hold(&mut self, request: Request) -> Result<(), Request> {
+        match self.push(request) {
+            Err(read) if read.is_read() && self.held.len() < HELD_PER_SLOT * self.slots.len() => {
+                self.held.push_back(read);
+                Ok(())
+            }
+            pushed => pushed,
+        }
+    }
+
     /// Arms a one-shot poll that ends a wait when `event` becomes readable.
     pub(super) fn poll_event(&mut self, event: RawFd) {
         if !self.event_is_polled {
@@ -162,8 +181,8 @@ impl Ring {
         }
     }
 
-    /// Reaps the available completions. Adds results to `finished`, and pushes unfinished requests
-    /// again. Returns `true` if the event was readable.
+    /// Reaps the available completions. Adds results to `finished`, and pushes unfinished and
+    /// held requests. Returns `true` if the event was readable.
     pub(super) fn reap(&mut self, finished: &mut Vec<Finished>) -> bool {
         let mut completions = std::mem::take(&mut self.completions);
         completions
@@ -181,12 +200,16 @@ impl Ring {
                 continue;
             };
             self.free.push(index);
-            match request.completed(result) {
-                Outcome::Finished(answer) => finished.push(answer),
-                Outcome::Again(request) => {
-                    let pushed = self.push(request);
-                    debug_assert!(pushed.is_ok(), "a slot was freed above");
+            let next = match request.completed(result) {
+                Outcome::Finished(answer) => {
+                    finished.push(answer);
+                    self.held.pop_front()
                 }
+                Outcome::Again(request) => Some(request),
+            };
+            if let Some(request) = next {
+                let pushed = self.push(request);
+                debug_assert!(pushed.is_ok(), "a slot was freed above");
             }
         }
         self.completions = completions;
@@ -239,11 +262,52 @@ fn entry_of(request: &mut Request) -> squeue::Entry {
             let len = rest.len().min(TRANSFER_BYTES_MAX) as u32;
             opcode::Read::new(fd, rest.as_mut_ptr(), len).offset(*offset + *done as u64).build()
         }
+        Action::ReadDirect { read, .. } => {
+            let (fd, offset, blocks) = read.arguments();
+            opcode::Read::new(Fd(fd), blocks.as_mut_ptr(), blocks.len() as u32)
+                .offset(offset)
+                .build()
+        }
         Action::Write { offset, buffer, done, .. } => {
             let rest = buffer.get(*done..).unwrap_or_default();
             let len = rest.len().min(TRANSFER_BYTES_MAX) as u32;
             opcode::Write::new(fd, rest.as_ptr(), len).offset(*offset + *done as u64).build()
         }
         Action::Sync { flags, .. } => opcode::Fsync::new(fd).flags(*flags).build(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use ferrokit_engine::block_on;
+    use io_uring::types::FsyncFlags;
+
+    use super::*;
+    use crate::completion::completion;
+    use crate::fs::OpenMode;
+    use crate::posix::namespace::open;
+
+    #[test]
+    #[cfg_attr(miri, ignore = "Miri has no io_uring")]
+    fn only_reads_wait_for_a_full_ring_and_only_up_to_a_limit() {
+        let Ok(mut ring) = Ring::new(2) else {
+            return ferrokit_testing::skip("io_uring is refused here");
+        };
+        let program = std::env::current_exe().unwrap();
+        let file = Arc::new(open(program.to_str().unwrap(), OpenMode::Read, false).unwrap());
+        let read = |ring: &mut Ring| {
+            let (completer, completion) = completion();
+            let action = Action::Read { offset: 1, buffer: vec![0; 3], done: 0, completer };
+            ring.push_or_hold(Request::new(&file, action)).ok().map(|()| completion)
+        };
+        let mut reads = vec![read(&mut ring).unwrap()];
+        let sync = Action::Sync { flags: FsyncFlags::empty(), completer: completion().0 };
+        assert!(ring.push_or_hold(Request::new(&file, sync)).is_err());
+        reads.extend((0..100).filter_map(|_| read(&mut ring)));
+        assert_eq!(reads.len(), 1 + HELD_PER_SLOT);
+        ring.finish();
+        reads.into_iter().for_each(|read| assert_eq!(block_on(read).unwrap(), b"ELF"));
     }
 }

@@ -6,7 +6,7 @@
 //! all ready tasks reach the device together. The thread reaps completions in [`drive`](ThreadIo::drive).
 //!
 //! A thread that blocks on a result does not drive its ring. The shared ring's thread then drives
-//! it, about 20 ms late. If the ring is full, new requests go to the shared ring.
+//! it, about 20 ms late. If the ring is full, reads wait for it. Other requests go to the shared ring.
 //!
 //! Locks: one around the ring, uncontended as a rule; nothing is completed under it.
 
@@ -24,7 +24,7 @@ use ferrokit_primitives::lock;
 
 use super::event::Event;
 use super::refused;
-use super::request::{Action, Finished, Request};
+use super::request::{Finished, Request};
 use super::ring::Ring;
 use super::shared_ring::{SharedRing, complete};
 use crate::completion::Completion;
@@ -56,7 +56,7 @@ pub(super) struct Core {
 impl Core {
     fn push(&self, request: Request) -> Result<(), Request> {
         let mut ring = lock(&self.ring);
-        ring.push(request)?;
+        ring.push_or_hold(request)?;
         if ring.unsubmitted() >= SUBMIT_AT {
             submit(&mut ring);
         }
@@ -231,7 +231,7 @@ pub(super) fn begin<T: Send + 'static>(
         Some(Arc::clone(&current.core))
     });
     let Ok(Some(core)) = core else { return shared.submit(request, completion) };
-    let must_yield = matches!(request.action, Action::Read { .. });
+    let must_yield = request.is_read();
     if let Err(request) = core.push(request) {
         return shared.submit(request, completion);
     }

@@ -141,6 +141,58 @@ mod uring {
         }
     }
 
+    /// Opens a file past the backend, and advises the system on it.
+    #[expect(clippy::disallowed_methods, reason = "the backends do not show the page cache")]
+    fn advise(path: &str, advice: rustix::fs::Advice) -> std::fs::File {
+        let file = std::fs::File::open(path).expect("the file");
+        rustix::fs::fadvise(&file, 0, None, advice).expect("a regular file");
+        file
+    }
+
+    /// How many of a file's first pages the system has cached. Asking caches them.
+    fn cached_pages(path: &str, pages: u64) -> usize {
+        let file = advise(path, rustix::fs::Advice::Random);
+        let is_cached = |page: &u64| {
+            let mut byte = [0];
+            let buffers = &mut [std::io::IoSliceMut::new(&mut byte)];
+            rustix::io::preadv2(&file, buffers, page * 4096, rustix::io::ReadWriteFlags::NOWAIT)
+                .is_ok()
+        };
+        (0..pages).filter(is_cached).count()
+    }
+
+    #[test]
+    fn direct_reads_return_the_same_bytes_and_leave_most_pages_uncached() {
+        const PAGES: u64 = 1000;
+        let directory = TempDir::new("fs-uring-direct");
+        let fs = UringFs::new(&Env::system(), UringOptions::default()).unwrap();
+        let ring = Driving(fs.register_thread().unwrap().unwrap());
+        let path = format!("{}/file", directory.path());
+        let file = fs.open(&path, ferrokit_storage::OpenMode::CreateNew).unwrap();
+        let bytes = Vec::from_iter((0..PAGES * 4096 + 100).map(|n| (n % 251) as u8));
+        file.write_from(0, &bytes).unwrap();
+        file.sync_data_now().unwrap();
+        file.expect_random_reads();
+        let uncache = || drop(advise(&path, rustix::fs::Advice::DontNeed));
+        uncache();
+
+        // These are more than the ring holds, and the last ones end with the file.
+        let offsets =
+            (0..PAGES as usize).map(|page| page * 4096 + page).chain([bytes.len() - 700; 3]);
+        let reads = Vec::from_iter(offsets.map(|at| (at, file.read_direct(at as u64, 700))));
+        let beyond = file.read_direct(bytes.len() as u64 - 699, 700);
+        for (at, read) in reads {
+            assert!(ring.wait(read).unwrap() == bytes[at..at + 700], "{at}");
+        }
+        assert!(ring.wait(beyond).unwrap_err().to_string().contains("ends before"));
+        let cached = cached_pages(&path, PAGES);
+        uncache();
+        if cached_pages(&path, PAGES) > PAGES as usize / 4 {
+            return ferrokit_testing::skip("this file system keeps all files in memory");
+        }
+        assert!(cached < PAGES as usize / 2, "{cached} pages are cached");
+    }
+
     #[test]
     fn a_thread_that_blocks_instead_of_driving_does_not_hang() {
         let directory = TempDir::new("fs-uring-blocked");
