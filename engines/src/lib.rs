@@ -49,7 +49,7 @@ pub use options::COMMON_OPTIONS;
 use options::CommonOptions;
 pub use read_only::read_only_view;
 use read_only::{ReadOnlyOptions, Reader};
-pub use sizing::{memory_of, url_of_copy, with_default_memory};
+pub use sizing::{memory_of, url_of_copy, with_default_memory, with_page_cache_within};
 pub use store_files::is_store_file;
 pub use tools::{Dump, Repaired, Verified, dump, repair, verify};
 
@@ -261,7 +261,8 @@ fn open_layers(host: &Host, url: &EngineUrl, read_only: Option<ReadOnlyOptions>)
     }
     let common = CommonOptions::from_url(&url)?;
     let read_only = common.read_only.or(read_only);
-    let host = &read_only.map_or_else(|| host.clone(), |_| read_only::with_forward_clock(host));
+    let host =
+        &read_only.as_ref().map_or_else(|| host.clone(), |_| read_only::with_forward_clock(host));
     let Open::Engine(prepare_engine) = find(url.engine(), "engine")?.open else {
         return Err(unknown("engine", url.engine()));
     };

@@ -35,6 +35,13 @@ pub const COMMON_OPTIONS: &[UrlOption] = &[
         meaning: "The memory for what the recovery of a read-only store writes. Needs \
                   `read_only=true`.",
     },
+    UrlOption {
+        name: "read_only_scratch",
+        values: "directory",
+        default: "none",
+        meaning: "Where the new files of that recovery lie instead, without names. Needs \
+                  `read_only=true`.",
+    },
 ];
 
 /// The values of [`COMMON_OPTIONS`].

@@ -21,8 +21,13 @@ trait Sizing {
         url
     }
 
-    /// Sets the options for a copy of a store that has `original_bytes`.
-    fn adapt_copy(&self, url: EngineUrl, original_bytes: u64) -> EngineUrl;
+    /// Tells the engine how much of its files the system can cache.
+    fn with_page_cache(&self, url: EngineUrl, _bytes: u64) -> EngineUrl {
+        url
+    }
+
+    /// Takes out the options that would not fit the memory of a copy.
+    fn adapt_copy(&self, url: &EngineUrl);
 }
 
 /// Returns the memory that the engine of a URL may take; `None` if it has no option for that.
@@ -45,6 +50,18 @@ pub fn with_default_memory(host: &Host, url: EngineUrl, bytes: u64) -> Result<En
     Ok(sizing.adapt(url, bytes).with_option("memory", bytes))
 }
 
+/// Tells the engine that it shares `budget_bytes` with the system's cache of its files, unless the URL
+/// has the option `page_cache`.
+///
+/// # Errors
+/// `InvalidArgument` for an option that is no size.
+pub fn with_page_cache_within(url: EngineUrl, budget_bytes: u64) -> Result<EngineUrl> {
+    Ok(match sizing_of(&url).zip(memory_of(&url)?) {
+        Some((sizing, bytes)) => sizing.with_page_cache(url, budget_bytes.saturating_sub(bytes)),
+        None => url,
+    })
+}
+
 /// Returns the URL of a copy in `directory`, such as a checkpoint, that is opened for a while beside
 /// the store of `url`. The copy gets an eighth of that store's memory.
 ///
@@ -55,7 +72,7 @@ pub fn url_of_copy(host: &Host, url: EngineUrl, directory: &str) -> Result<Engin
     let Some((sizing, original_bytes)) = sizing_of(&url).zip(memory_of(&url)?) else {
         return Ok(url);
     };
-    let url = sizing.adapt_copy(url, original_bytes);
+    sizing.adapt_copy(&url);
     let bytes = rounded(original_bytes / COPY_PARTS).max(sizing.least_bytes(host, &url)?);
     Ok(url.with_option("memory", bytes))
 }
@@ -104,11 +121,13 @@ mod hybridlog {
             Ok(HybridLogConfig::least_memory_bytes(page_bytes))
         }
 
-        /// The copy has the index of the original, which must not count as full.
-        fn adapt_copy(&self, url: EngineUrl, original_bytes: u64) -> EngineUrl {
-            let index_bytes = bytes_of(&url, "index").ok().flatten().unwrap_or(1);
-            let index_max = HybridLogConfig::index_bytes_max_for(original_bytes).max(index_bytes);
-            url.with_default("index_max", index_max)
+        fn with_page_cache(&self, url: EngineUrl, bytes: u64) -> EngineUrl {
+            if url.path().is_empty() { url } else { url.with_default("page_cache", bytes) }
+        }
+
+        fn adapt_copy(&self, url: &EngineUrl) {
+            url.take("index");
+            url.take("index_max");
         }
     }
 }
@@ -147,9 +166,8 @@ mod lsm {
         }
 
         /// A checkpoint has no log, so a small memtable will do.
-        fn adapt_copy(&self, url: EngineUrl, _: u64) -> EngineUrl {
+        fn adapt_copy(&self, url: &EngineUrl) {
             url.take("memtable");
-            url
         }
     }
 }
@@ -157,7 +175,7 @@ mod lsm {
 #[cfg(test)]
 #[cfg(all(feature = "hybridlog", feature = "lsm", feature = "memory"))]
 mod tests {
-    use ferrokit_engine::{Durability, KeyspaceId, WriteOptions};
+    use ferrokit_engine::{Durability, ErrorKind, KeyspaceId, KvEngineExt, WriteOptions};
     use ferrokit_storage::sim::SimMachine;
 
     use super::*;
@@ -206,6 +224,19 @@ mod tests {
     }
 
     #[test]
+    fn the_page_cache_is_what_the_engine_leaves_of_the_budget() {
+        for (text, expected) in [
+            ("hybridlog:data?memory=64MiB", Some(36 * MIB)),
+            ("hybridlog:data?memory=64MiB&page_cache=1MiB", Some(MIB)),
+            ("hybridlog:?memory=64MiB", None),
+            ("lsm:data", None),
+        ] {
+            let told = with_page_cache_within(url(text), 100 * MIB).unwrap();
+            assert_eq!(bytes_of(&told, "page_cache").unwrap(), expected, "{text}");
+        }
+    }
+
+    #[test]
     fn the_largest_machines_get_valid_options() {
         let host = SimMachine::new(1).host();
         let fitted = with_default_memory(&host, url("hybridlog:data"), 6 << 40).unwrap();
@@ -221,6 +252,36 @@ mod tests {
         memory_when_open(&host, &url("hybridlog:data?memory=64MiB&page=8MiB"));
         let fitted = with_default_memory(&host, url("hybridlog:data"), 40 * MIB).unwrap();
         assert_eq!(memory_when_open(&host, &fitted), Some(64 * MIB));
+    }
+
+    #[test]
+    fn a_read_only_copy_moves_a_large_index_to_its_scratch_directory() {
+        const KEYS: u32 = 40_000;
+        let machine = SimMachine::new(1);
+        let host = machine.host();
+        let store = url("hybridlog:data?memory=2MiB&page=16KiB&index_max=1MiB");
+        let engine = open_parsed(&host, &store).unwrap();
+        let options = WriteOptions::with_durability(Durability::Memory);
+        for key in (0..KEYS).map(u32::to_be_bytes) {
+            host.wait(engine.put(KeyspaceId::DEFAULT, &key, &key, None, &options)).unwrap();
+        }
+        host.wait(engine.as_checkpoint().unwrap().checkpoint("copy")).unwrap();
+        host.fs.create_dir_all("scratch").unwrap();
+        let files = host.fs.list("copy").unwrap();
+        let copy = url_of_copy(&host, store, "copy").unwrap().with_option("read_only", true);
+        let with_scratch = copy.clone().with_option("read_only_scratch", "scratch");
+        for (url, fits) in [(copy, false), (with_scratch.clone(), true)] {
+            let copy = open_parsed(&host, &url.with_option("read_only_memory", "64KiB")).unwrap();
+            assert_eq!(copy.stats().get("index_bytes").unwrap() < 256 << 10, fits);
+            for key in (0..KEYS).step_by(7).map(u32::to_be_bytes) {
+                assert_eq!(host.wait(copy.get(KeyspaceId::DEFAULT, &key)).unwrap().unwrap(), key);
+            }
+        }
+        machine.set_capacity_bytes(machine.used_bytes() + (32 << 20));
+        let refusal = open_parsed(&host, &with_scratch).err().unwrap();
+        assert_eq!(refusal.kind(), ErrorKind::OutOfSpace, "the writers keep a segment's space");
+        assert_eq!(host.fs.list("copy").unwrap(), files);
+        assert_eq!(host.fs.list("scratch").unwrap(), []);
     }
 
     #[test]

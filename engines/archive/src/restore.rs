@@ -125,7 +125,7 @@ impl Archive {
 /// Returns the URL without the options that would refuse or evict what the log has.
 fn for_replay(url: &EngineUrl, directory: &str) -> Result<EngineUrl> {
     let url = url.clone().with_path(directory)?;
-    for option in ["data_limit", "eviction", "read_only", "read_only_memory"] {
+    for option in ["data_limit", "eviction", "read_only", "read_only_memory", "read_only_scratch"] {
         url.take(option);
     }
     Ok(url)

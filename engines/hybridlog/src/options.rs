@@ -12,6 +12,9 @@ pub struct HybridLogOptions {
     /// `compression`: how pages on the local disk are compressed from now on, once the store has
     /// outgrown its memory. Pages of any codec can be read. The default is lz4.
     pub compression: Compression,
+    /// `page_cache`: the most bytes of the files that the system can cache. In a store of more than
+    /// four times as much, random reads may bypass that cache. By default they never do.
+    pub page_cache_bytes: Option<u64>,
 }
 
 impl HybridLogOptions {
@@ -24,6 +27,7 @@ impl HybridLogOptions {
         if url.path().is_empty() {
             return Ok(Self::default());
         }
-        Ok(Self { compression: url.take_choice("compression", &CODECS)?.unwrap_or_default() })
+        let compression = url.take_choice("compression", &CODECS)?.unwrap_or_default();
+        Ok(Self { compression, page_cache_bytes: url.take_bytes("page_cache")? })
     }
 }

@@ -71,6 +71,14 @@ pub const URL_OPTIONS: &[UrlOption] = &[
                   outgrown `memory`. Needs a directory. `zstd` needs the cargo feature `zstd`.",
     },
     UrlOption {
+        name: "page_cache",
+        values: "size",
+        default: "no limit",
+        meaning: "The most that the system can cache of the files. In a store of more than four \
+                  times as much, random reads may bypass that cache, which saves CPU time. Needs \
+                  a directory.",
+    },
+    UrlOption {
         name: "checkpoint",
         values: "size, 4KiB to 64TiB",
         default: "`256MiB`",

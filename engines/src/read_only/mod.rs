@@ -2,7 +2,7 @@
 //!
 //! The engine runs on a machine on which it can change nothing and has nothing to do:
 //!
-//! - Its files lie behind an [`Overlay`], which keeps the writes of its recovery in memory.
+//! - Its files lie behind an [`Overlay`], which keeps the writes of its recovery to itself.
 //! - Its jobs never run, so nothing is flushed, compacted or uploaded.
 //! - Its wall clock stands at zero. An engine removes the expired entries that a read meets, and
 //!   here it meets none.
@@ -18,7 +18,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ferrokit_engine::{Clock, EngineUrl, Env, Error, KvEngine, Result, StoppableClock, UnixMillis};
+use ferrokit_engine::{
+    Clock, EngineUrl, Env, Error, ErrorKind, KvEngine, Result, StoppableClock, UnixMillis,
+};
+use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{Background, DirLock, Host, Job, JobControl, JobHandle};
 
 use engine::ReadOnly;
@@ -31,26 +34,33 @@ pub(crate) const STAT_NAME: &str = "read_only";
 const MEMORY_BYTES: u64 = 1 << 30;
 
 /// The options of a read-only opening.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct ReadOnlyOptions {
-    /// The most bytes that the recovery may write.
+    /// The most bytes that the recovery may write to memory.
     memory_bytes: u64,
+    /// Where its new files lie instead.
+    scratch_directory: Option<String>,
 }
 
 impl Default for ReadOnlyOptions {
     fn default() -> Self {
-        Self { memory_bytes: MEMORY_BYTES }
+        Self { memory_bytes: MEMORY_BYTES, scratch_directory: None }
     }
 }
 
 impl ReadOnlyOptions {
-    /// Takes `read_only` and `read_only_memory`. Returns `None` for a store that may be written.
+    /// Takes `read_only` and the options that need it. Returns `None` for a store that may be
+    /// written.
     pub(crate) fn from_url(url: &EngineUrl) -> Result<Option<Self>> {
-        match (url.take_bool("read_only")?, url.take_bytes("read_only_memory")?) {
-            (Some(true), bytes) => Ok(Some(Self { memory_bytes: bytes.unwrap_or(MEMORY_BYTES) })),
-            (_, None) => Ok(None),
-            (_, Some(_)) => {
-                Err(Error::invalid("engine url", "read_only_memory: needs read_only=true"))
+        let refused = |why| Err(Error::invalid("engine url", why));
+        let is_read_only = url.take_bool("read_only")? == Some(true);
+        match (url.take_bytes("read_only_memory")?, url.take("read_only_scratch")) {
+            (Some(_), _) if !is_read_only => refused("read_only_memory: needs read_only=true"),
+            (_, Some(_)) if !is_read_only => refused("read_only_scratch: needs read_only=true"),
+            (_, Some(path)) if path.is_empty() => refused("read_only_scratch: a directory"),
+            (bytes, scratch_directory) => {
+                let memory_bytes = bytes.unwrap_or(MEMORY_BYTES);
+                Ok(is_read_only.then_some(Self { memory_bytes, scratch_directory }))
             }
         }
     }
@@ -68,6 +78,9 @@ impl Reader {
         if directory.is_empty() {
             return Err(Error::invalid("engine url", "read_only: needs the directory of a store"));
         }
+        let scratch_path = options.scratch_directory.map(|it| scratch_path_in(host, &it));
+        let overlay =
+            Overlay::new(Arc::clone(&host.fs), options.memory_bytes, scratch_path.transpose()?);
         let lock = host.fs.lock_dir_shared(directory)?;
         let clock = Arc::clone(&host.env.clock);
         let host = Host {
@@ -75,7 +88,7 @@ impl Reader {
                 clock: Arc::new(StoppableClock::stopped(Arc::clone(&clock))),
                 ..host.env.clone()
             },
-            fs: Arc::new(Overlay::new(Arc::clone(&host.fs), options.memory_bytes)),
+            fs: Arc::new(overlay),
             background: Arc::new(NoJobs(Arc::clone(&host.background))),
         };
         Ok(Self { host, clock, lock })
@@ -85,6 +98,16 @@ impl Reader {
     pub(crate) fn wrap(self, engine: Arc<dyn KvEngine>) -> Arc<dyn KvEngine> {
         Arc::new(ReadOnly::new(engine, self.clock, Some(self.lock)))
     }
+}
+
+/// Several readers may share the directory.
+fn scratch_path_in(host: &Host, directory: &str) -> Result<String> {
+    if !host.fs.exists(directory)? {
+        let error =
+            Error::new(ErrorKind::NotFound, "engine url", "read_only_scratch: no such directory");
+        return Err(error.with_file(directory));
+    }
+    host.fs.absolute(&join(directory, &format!("scratch-{:016x}", host.env.random.next_u64())))
 }
 
 /// Returns a view of an open engine that refuses writes, and hides what has expired by `clock`. It

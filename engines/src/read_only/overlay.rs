@@ -1,6 +1,7 @@
-//! [`Overlay`]: a file system that shows another one, and keeps all changes in memory.
+//! [`Overlay`]: a file system that shows another one, and keeps all changes to itself.
 //!
-//! It calls only those methods of the file system below that change nothing.
+//! It changes nothing in the file system below, except that its new files may lie in a scratch
+//! directory there, without a name.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,6 +17,8 @@ use super::overlay_file::{Budget, Content, OverlayFile};
 pub(super) struct Overlay {
     base: Arc<dyn Fs>,
     budget: Arc<Budget>,
+    /// The name that a new file has for a moment. Without it, new files are in memory.
+    scratch_path: Option<String>,
     names: Mutex<Names>,
 }
 
@@ -31,8 +34,17 @@ enum Name {
 }
 
 impl Overlay {
-    pub(super) fn new(base: Arc<dyn Fs>, memory_bytes: u64) -> Self {
-        Self { base, budget: Arc::new(Budget::new(memory_bytes)), names: Mutex::default() }
+    pub(super) fn new(base: Arc<dyn Fs>, memory_bytes: u64, scratch_path: Option<String>) -> Self {
+        let budget = Arc::new(Budget::new(memory_bytes));
+        Self { base, budget, scratch_path, names: Mutex::default() }
+    }
+
+    /// The caller holds the lock of the names, so only one file has the scratch path.
+    fn new_content(&self) -> Result<Content> {
+        let Some(path) = &self.scratch_path else { return Ok(Content::empty(&self.budget)) };
+        let file = self.base.open(path, OpenMode::CreateNew)?;
+        self.base.remove_file(path)?;
+        Ok(Content::in_scratch(file, &self.budget))
     }
 
     fn has(&self, names: &Names, path: &str) -> Result<bool> {
@@ -86,6 +98,14 @@ impl Fs for Overlay {
         true
     }
 
+    fn keeps_new_files_in_memory(&self) -> bool {
+        self.scratch_path.is_none()
+    }
+
+    fn free_bytes(&self, _: &str) -> Option<u64> {
+        self.base.free_bytes(Path::new(self.scratch_path.as_ref()?).parent()?.to_str()?)
+    }
+
     fn boot_id(&self) -> BootId {
         self.base.boot_id()
     }
@@ -102,7 +122,7 @@ impl Fs for Overlay {
             OpenMode::OpenOrCreate => !self.has(names, path)?,
         };
         if creates {
-            self.add(names, path, &Arc::new(Content::empty(&self.budget)))?;
+            self.add(names, path, &Arc::new(self.new_content()?))?;
         }
         Ok(Arc::new(OverlayFile::new(path, self.content(names, path)?)))
     }
@@ -216,7 +236,7 @@ mod tests {
         for path in ["d/a", "d/b", "d/sub/c"] {
             fs.open(path, OpenMode::CreateNew).unwrap().write_from(0, &[7; 50_000]).unwrap();
         }
-        (machine, Overlay::new(fs, 100_000))
+        (machine, Overlay::new(fs, 100_000, None))
     }
 
     #[test]
@@ -236,12 +256,10 @@ mod tests {
         assert_eq!(names(&machine.fs(), "d"), before);
     }
 
-    #[test]
-    fn a_file_reads_as_if_it_had_been_changed() {
-        let (machine, fs) = machine();
-        let file = fs.open("d/a", OpenMode::ReadWrite).unwrap();
-        let other = fs.open("d/a", OpenMode::Read).unwrap();
-        let mut model = vec![7; 50_000];
+    /// Writes to a file and cuts it at random. `model` has its bytes.
+    fn change_at_random(machine: &SimMachine, fs: &Overlay, path: &str, mut model: Vec<u8>) {
+        let file = fs.open(path, OpenMode::OpenOrCreate).unwrap();
+        let other = fs.open(path, OpenMode::Read).unwrap();
         let random = machine.host().env.random;
         let below = |end: usize| random.next_u64() as usize % end;
         for _ in 0..300 {
@@ -260,8 +278,25 @@ mod tests {
             assert!(**other.map(0, model.len()).unwrap() == model[..]);
             assert!(other.read_now(0, model.len() + 1).is_err());
         }
+    }
+
+    #[test]
+    fn a_file_reads_as_if_it_had_been_changed() {
+        let (machine, fs) = machine();
+        change_at_random(&machine, &fs, "d/a", vec![7; 50_000]);
         let real = machine.fs().open("d/a", OpenMode::Read).unwrap();
         assert!(real.read_now(0, 50_000).unwrap() == [7; 50_000]);
+    }
+
+    #[test]
+    fn a_new_file_in_the_scratch_directory_takes_no_memory_and_has_no_name() {
+        let (machine, _) = machine();
+        let fs = Overlay::new(machine.host().fs, 0, Some("d/sub/scratch".to_owned()));
+        for path in ["d/first", "d/second"] {
+            change_at_random(&machine, &fs, path, Vec::new());
+        }
+        assert_eq!(names(&machine.fs(), "d/sub"), [("c".to_owned(), 50_000)]);
+        assert!(!machine.fs().exists("d/first").unwrap());
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! [`OverlayFile`]: a file whose changed blocks are in memory.
+//! [`OverlayFile`]: a file whose changed blocks are in memory, or a new one in a scratch file.
 //!
 //! A write that changes nothing takes no memory, and neither does allocated space. So recovery may
 //! rewrite the tail of a log and set its reserve aside for free.
@@ -42,6 +42,8 @@ impl Budget {
 /// The bytes of a file, shared by its names and handles.
 pub(super) struct Content {
     base: Option<Arc<dyn File>>,
+    /// Whether the base is a scratch file, which takes the writes itself.
+    is_scratch: bool,
     budget: Arc<Budget>,
     changes: RwLock<Changes>,
 }
@@ -63,13 +65,27 @@ impl Changes {
 
 impl Content {
     pub(super) fn empty(budget: &Arc<Budget>) -> Self {
-        Self { base: None, budget: Arc::clone(budget), changes: RwLock::default() }
+        Self {
+            base: None,
+            is_scratch: false,
+            budget: Arc::clone(budget),
+            changes: RwLock::default(),
+        }
+    }
+
+    pub(super) fn in_scratch(file: Arc<dyn File>, budget: &Arc<Budget>) -> Self {
+        let budget = Arc::clone(budget);
+        Self { base: Some(file), is_scratch: true, budget, changes: RwLock::default() }
+    }
+
+    fn scratch(&self) -> Option<&dyn File> {
+        self.base.as_deref().filter(|_| self.is_scratch)
     }
 
     pub(super) fn over(base: Arc<dyn File>, budget: &Arc<Budget>) -> Result<Self> {
         let len = base.len()?;
         let changes = RwLock::new(Changes { len, base_len: len, blocks: BTreeMap::new() });
-        Ok(Self { base: Some(base), budget: Arc::clone(budget), changes })
+        Ok(Self { base: Some(base), is_scratch: false, budget: Arc::clone(budget), changes })
     }
 
     pub(super) fn len(&self) -> u64 {
@@ -104,6 +120,12 @@ impl Content {
     fn write(&self, offset: u64, data: &[u8]) -> Result<()> {
         let changes = &mut *self.changes_mut();
         let end = offset + data.len() as u64;
+        if let Some(file) = self.scratch().filter(|_| !data.is_empty()) {
+            file.write_from(offset, data)?;
+            changes.len = changes.len.max(end);
+            changes.base_len = changes.base_len.max(end);
+            return Ok(());
+        }
         let first = offset - offset % BLOCK_BYTES;
         let base = self.read_base(changes, first..end.next_multiple_of(BLOCK_BYTES)).wait()?;
         let mut base_blocks = base.chunks(BLOCK_BYTES as usize);
@@ -126,14 +148,18 @@ impl Content {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) {
+    fn set_len(&self, len: u64) -> Result<()> {
         let mut changes = self.changes_mut();
+        if let Some(file) = self.scratch().filter(|_| len < changes.base_len) {
+            file.set_len(len).wait()?;
+        }
         changes.len = len;
         changes.base_len = changes.base_len.min(len);
         self.budget.give_back(changes.blocks.split_off(&len).len());
         if let Some(block) = changes.blocks.get_mut(&(len - len % BLOCK_BYTES)) {
             block[(len % BLOCK_BYTES) as usize..].fill(0);
         }
+        Ok(())
     }
 }
 
@@ -200,6 +226,13 @@ impl File for OverlayFile {
         self.content.write(offset, &data).map(|()| data).into()
     }
 
+    /// Dirty pages count towards a container's memory.
+    fn begin_writeback(&self, offset: u64, len: u64) {
+        if let Some(file) = self.content.scratch() {
+            file.begin_writeback(offset, len);
+        }
+    }
+
     fn begin_read(&self, offset: u64, len: u64) {
         if let Some(base) = &self.content.base {
             base.begin_read(offset, len);
@@ -225,8 +258,7 @@ impl File for OverlayFile {
     }
 
     fn set_len(&self, len: u64) -> Op<'static, ()> {
-        self.content.set_len(len);
-        Op::ok(())
+        self.content.set_len(len).into()
     }
 
     fn allocate(&self, offset: u64, len: u64) -> Op<'static, ()> {

@@ -56,7 +56,8 @@ fn run(mut arguments: Arguments, mut modules: Vec<Module>) -> Result<ExitCode> {
     }
     let config = arguments.configure()?;
     let host = Host::system(config.settings.io_backend())?;
-    let whole = open_read_only(&host, config.settings.engine_to_read(&host)?)?;
+    let scratch = path.as_deref().and_then(scratch_directory_for);
+    let whole = open_to_export(&host, config.settings.engine_to_read(&host)?, scratch)?;
     let engine = Arc::clone(whole.engine());
     let mut store = host.wait(store_of_tenant(whole, tenant.as_deref()))?;
     if options.keeps_module_values {
@@ -108,6 +109,27 @@ fn run(mut arguments: Arguments, mut modules: Vec<Module>) -> Result<ExitCode> {
         return Ok(ExitCode::FAILURE);
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Lets the store keep a large index in temporary files. Damage or a full device can prevent that,
+/// and saving the data then counts more than the memory.
+fn open_to_export(host: &Host, url: EngineUrl, scratch: Option<String>) -> Result<Store> {
+    let Some(directory) = scratch else { return open_read_only(host, url) };
+    match open_read_only(host, url.clone().with_default("read_only_scratch", directory)) {
+        Err(error) if matches!(error.kind(), ErrorKind::Corruption | ErrorKind::OutOfSpace) => {
+            open_read_only(host, url)
+        }
+        opened => opened,
+    }
+}
+
+/// The directory in which the file will be created. A pipe or a device has none.
+fn scratch_directory_for(file: &Path) -> Option<String> {
+    if file.metadata().is_ok_and(|old| !old.is_file()) {
+        return None;
+    }
+    let file = file.canonicalize().or_else(|_| std::path::absolute(file)).ok()?;
+    file.parent().filter(|directory| directory.is_dir())?.to_str().map(str::to_owned)
 }
 
 /// `None` is the default tenant.

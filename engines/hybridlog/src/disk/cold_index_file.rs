@@ -157,7 +157,7 @@ impl ColdIndexFile {
         let mut writer = RunWriter::new(file.clone(), dead_records.end_block());
         key_fences.0.iter().chain(&dead_fences.0).try_for_each(|fence| writer.push([*fence]))?;
         let (fences, _) = writer.finish()?;
-        let mut writer = RunWriter::durable(file, fences.end_block());
+        let mut writer = RunWriter::new(file, fences.end_block());
         filter.words.iter().try_for_each(|word| writer.push([*word]))?;
         writer.finish()?;
         let facts = ColdIndexFacts {
@@ -236,10 +236,9 @@ impl ColdIndexFile {
         if !self.filter.may_have(key) {
             return Op::ok(None);
         }
-        let blocks = self.key_fences.blocks(&(key.0[0]..=key.0[0]));
-        self.keys.read(blocks, how).map(move |items| {
-            let next = items.get(items.partition_point(|item| *item < key.0));
-            next.map(|it| IndexedKey(*it)).filter(|it| it.is_same_key(key)).map(IndexedKey::address)
+        let blocks = self.key_fences.blocks_of_hash(key.0[0]);
+        self.keys.first_from(key.0, blocks, how).map(move |next| {
+            next.map(IndexedKey).filter(|it| it.is_same_key(key)).map(IndexedKey::address)
         })
     }
 

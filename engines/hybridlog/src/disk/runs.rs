@@ -17,6 +17,8 @@ pub(crate) const BLOCK_BYTES: u64 = 4096;
 const CHECKSUM_BYTES: usize = 8;
 /// The most blocks of one sequential read or write.
 pub(crate) const BUFFERED_BLOCKS_MAX: u64 = 64;
+/// A guess of a hash's block is seldom off by more fences than these.
+const NEAR_FENCES: usize = 4;
 
 /// How bytes come from a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,6 +27,18 @@ pub(crate) enum ReadMode {
     Now,
     /// Asynchronously, so that reads overlap.
     Await,
+    /// As `Await`, in far more data than the system can cache.
+    Direct,
+}
+
+impl ReadMode {
+    pub(crate) fn read(self, file: &dyn File, offset: u64, len: usize) -> Op<'static, Vec<u8>> {
+        match self {
+            Self::Now => file.read_now(offset, len).into(),
+            Self::Await => file.read_at(offset, len),
+            Self::Direct => file.read_direct(offset, len),
+        }
+    }
 }
 
 /// A file of blocks.
@@ -38,6 +52,12 @@ impl BlockFile {
     fn checksum(&self, block: u64, content: &[u8]) -> [u8; CHECKSUM_BYTES] {
         xxh3_64_with_seed(content, self.seed.wrapping_add(block)).to_le_bytes()
     }
+}
+
+type StoredItem<const N: usize> = [[u8; 8]; N];
+
+fn item_of<const N: usize>(stored: &StoredItem<N>) -> [u64; N] {
+    stored.map(u64::from_le_bytes)
 }
 
 /// Items in consecutive blocks of a file.
@@ -73,39 +93,69 @@ impl<const N: usize> Run<N> {
     /// # Errors
     /// `Corruption`, `Io`.
     pub(crate) fn read(&self, blocks: Range<u64>, how: ReadMode) -> Op<'static, Vec<[u64; N]>> {
+        let items = Vec::with_capacity(((blocks.end - blocks.start) * Self::BLOCK_ITEMS) as usize);
+        self.fold(blocks, how, items, |items, stored| items.extend(stored.iter().map(item_of)))
+    }
+
+    /// Returns the first item in some blocks that is not below `least`.
+    ///
+    /// # Errors
+    /// `Corruption`, `Io`.
+    pub(crate) fn first_from(
+        &self,
+        least: [u64; N],
+        blocks: Range<u64>,
+        how: ReadMode,
+    ) -> Op<'static, Option<[u64; N]>> {
+        self.fold(blocks, how, None, move |first, stored| {
+            let at = stored.partition_point(|item| item_of(item) < least);
+            *first = first.or(stored.get(at).map(item_of));
+        })
+    }
+
+    /// Reads some blocks, and lets `add` add the items of each to `result`.
+    fn fold<T: Send + 'static>(
+        &self,
+        blocks: Range<u64>,
+        how: ReadMode,
+        mut result: T,
+        add: impl Fn(&mut T, &[StoredItem<N>]) + Send + 'static,
+    ) -> Op<'static, T> {
         if blocks.is_empty() {
-            return Op::ok(Vec::new());
+            return Op::ok(result);
         }
         let offset = (self.first_block + blocks.start) * BLOCK_BYTES;
         let len = ((blocks.end - blocks.start) * BLOCK_BYTES) as usize;
-        let file = &self.file.file;
-        if how == ReadMode::Now {
-            return file.read_now(offset, len).and_then(|bytes| self.decode(blocks, &bytes)).into();
-        }
-        let bytes = file.read_at(offset, len);
+        let bytes = how.read(&*self.file.file, offset, len);
         let run = self.clone();
-        Op::pending(async move { run.decode(blocks, &bytes.await?) })
+        let decode = move |bytes: Vec<u8>| {
+            let mut chunks = bytes.chunks_exact(BLOCK_BYTES as usize);
+            for block in blocks {
+                add(&mut result, run.items_in(block, chunks.next().unwrap_or_default())?);
+            }
+            Ok(result)
+        };
+        match bytes {
+            Op::Ready(bytes) => bytes.and_then(decode).into(),
+            pending => Op::pending(async move { decode(pending.await?) }),
+        }
     }
 
-    fn decode(&self, blocks: Range<u64>, bytes: &[u8]) -> Result<Vec<[u64; N]>> {
-        let mut items = Vec::with_capacity(bytes.len() / 8 / N);
-        let mut chunks = bytes.chunks_exact(BLOCK_BYTES as usize);
-        for block in blocks {
-            let in_file = self.first_block + block;
-            let parts = chunks.next().and_then(<[u8]>::split_first_chunk);
-            let Some((_, content)) =
-                parts.filter(|(sum, content)| **sum == self.file.checksum(in_file, content))
-            else {
-                let what = "a block of the cold index does not match its checksum";
-                let path = self.file.file.path();
-                return Err(Error::corruption("hybridlog.read", what, path, in_file * BLOCK_BYTES));
-            };
-            let count = Self::BLOCK_ITEMS.min(self.items - block * Self::BLOCK_ITEMS);
-            let (words, _) = content.as_chunks::<8>();
-            let (stored, _) = words.as_chunks::<N>();
-            items.extend(stored[..count as usize].iter().map(|item| item.map(u64::from_le_bytes)));
-        }
-        Ok(items)
+    /// Checks the bytes of a block, and returns its items.
+    fn items_in<'b>(&self, block: u64, bytes: &'b [u8]) -> Result<&'b [StoredItem<N>]> {
+        let in_file = self.first_block + block;
+        let parts = bytes.split_first_chunk();
+        let Some((_, content)) =
+            parts.filter(|(sum, content)| **sum == self.file.checksum(in_file, content))
+        else {
+            let what = "a block of the cold index does not match its checksum";
+            let path = self.file.file.path();
+            return Err(Error::corruption("hybridlog.read", what, path, in_file * BLOCK_BYTES));
+        };
+        let count = Self::BLOCK_ITEMS.min(self.items - block * Self::BLOCK_ITEMS);
+        let (words, _) = content.as_chunks::<8>();
+        let (stored, _) = words.as_chunks::<N>();
+        Ok(&stored[..count as usize])
     }
 
     /// Returns a reader of all items, which buffers so many blocks.
@@ -126,6 +176,24 @@ impl Fences {
         let first = self.0.partition_point(|fence| fence < words.start()).saturating_sub(1);
         let end = self.0.partition_point(|fence| fence <= words.end());
         first as u64..end as u64
+    }
+
+    /// As [`blocks`](Self::blocks), for one word of a run whose words are spread evenly, like hashes.
+    /// A search of all fences would miss the processor's cache at most steps.
+    pub(crate) fn blocks_of_hash(&self, word: u64) -> Range<u64> {
+        let len = self.0.len();
+        let place = |word: u64| ((u128::from(word) * len as u128) >> u64::BITS) as usize;
+        let Some(fence) = self.0.get(place(word)) else { return 0..0 };
+        // The guess is off by as much as the fence there is from its own place.
+        let guess = (2 * place(word)).saturating_sub(place(*fence)).min(len);
+        let near = guess.saturating_sub(NEAR_FENCES)..len.min(guess + NEAR_FENCES);
+        let fences = &self.0[near.clone()];
+        let below = fences.partition_point(|fence| *fence < word);
+        let end = fences.partition_point(|fence| *fence <= word);
+        if below == 0 || end == fences.len() {
+            return self.blocks(&(word..=word));
+        }
+        (near.start + below - 1) as u64..(near.start + end) as u64
     }
 }
 
@@ -157,25 +225,21 @@ impl<const N: usize> RunReader<N> {
 }
 
 /// Writes a run. Blocks.
+///
+/// The device gets the blocks at once. That makes a sync quick, and dirty pages would count towards
+/// a container's memory.
 pub(crate) struct RunWriter<const N: usize> {
     run: Run<N>,
     fences: Fences,
     written_blocks: u64,
     buffer: Vec<u8>,
-    is_durable: bool,
 }
 
 impl<const N: usize> RunWriter<N> {
     pub(crate) fn new(file: BlockFile, first_block: u64) -> Self {
         let run = Run::new(file, first_block, 0);
         let fences = Fences::default();
-        Self { run, fences, written_blocks: 0, buffer: Vec::new(), is_durable: false }
-    }
-
-    /// As [`new`](Self::new), for a file that will be synced. That is quick if the device has got
-    /// the blocks as they were written.
-    pub(crate) fn durable(file: BlockFile, first_block: u64) -> Self {
-        Self { is_durable: true, ..Self::new(file, first_block) }
+        Self { run, fences, written_blocks: 0, buffer: Vec::new() }
     }
 
     /// # Errors
@@ -212,9 +276,7 @@ impl<const N: usize> RunWriter<N> {
         }
         let file = &self.run.file.file;
         file.write_from(first * BLOCK_BYTES, &self.buffer)?;
-        if self.is_durable {
-            file.begin_writeback(first * BLOCK_BYTES, self.buffer.len() as u64);
-        }
+        file.begin_writeback(first * BLOCK_BYTES, self.buffer.len() as u64);
         self.written_blocks += self.buffer.len() as u64 / BLOCK_BYTES;
         self.buffer.clear();
         Ok(())
@@ -268,6 +330,18 @@ mod tests {
             let items = run.read(blocks, ReadMode::Await).wait().unwrap();
             let expected = if (10..70).contains(&word) && word % 2 == 0 { 100 } else { 0 };
             assert_eq!(items.iter().filter(|item| item[0] == word).count(), expected, "{word}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn a_guess_leads_to_the_same_blocks_as_a_search(mut words: Vec<u64>, other: u64, shift in 0..64) {
+            words.iter_mut().for_each(|word| *word = *word >> shift << shift);
+            words.sort_unstable();
+            let fences = Fences(words.clone());
+            for word in words.into_iter().chain([0, other, u64::MAX]) {
+                assert_eq!(fences.blocks_of_hash(word), fences.blocks(&(word..=word)));
+            }
         }
     }
 

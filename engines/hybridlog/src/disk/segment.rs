@@ -514,12 +514,11 @@ impl Segments {
         how: ReadMode,
     ) -> Op<'static, Vec<u8>> {
         let in_file = self.offset_of(local.page) + offset;
-        match (&local.mapping, how) {
-            (Some(mapping), _) => {
+        match &local.mapping {
+            Some(mapping) => {
                 Op::ok(self.read_mapping(&**mapping, local.page, offset..local.stored_bytes, len))
             }
-            (None, ReadMode::Now) => local.file.read_now(in_file, len).into(),
-            (None, ReadMode::Await) => local.file.read_at(in_file, len),
+            None => how.read(&*local.file, in_file, len),
         }
     }
 

@@ -36,6 +36,8 @@ pub(crate) struct Tiers {
     pub(super) segments: Segments,
     pub(super) read_cache: Option<ReadCache>,
     pub(super) read_lengths: ReadLengths,
+    /// The most bytes of the files that the system can cache.
+    pub(super) page_cache_bytes: Option<u64>,
     pub(super) examined: ExaminedRecords,
     /// Not set while the log is replayed.
     pub(super) journal: OnceLock<Journal>,
@@ -93,6 +95,7 @@ impl Tiers {
     pub(super) fn new(
         host: &Host,
         config: &HybridLogConfig,
+        page_cache_bytes: Option<u64>,
         segments: Segments,
         facts: &Facts,
     ) -> Result<Self> {
@@ -107,6 +110,7 @@ impl Tiers {
             segments,
             read_cache,
             read_lengths: ReadLengths::default(),
+            page_cache_bytes,
             examined: ExaminedRecords::default(),
             journal: OnceLock::new(),
             unlogged: UnloggedWrites::default(),

@@ -6,10 +6,10 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use ferrokit_engine::{
-    Edit, Entry, ErrorKind, KeyspaceId, KvEngine, KvEngineExt, Parts, SweepCursor, UnixMillis,
-    Update, WriteBatch, WriteOptions,
+    Edit, Entry, ErrorKind, KeyspaceId, KvEngine, KvEngineExt, KvRead, Parts, ReadOptions,
+    SweepCursor, UnixMillis, Update, WriteBatch, WriteOptions,
 };
-use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine, tools};
+use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine, HybridLogOptions, tools};
 use ferrokit_storage::OpenMode;
 use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, SimMachine};
 use ferrokit_testing::effort;
@@ -373,4 +373,137 @@ fn a_merge_leaves_a_nearly_full_device_to_the_writers() {
     store.machine.set_capacity_bytes(u64::MAX);
     store.count_at_rest();
     assert_eq!(store.stat("cold_index_merges"), merges + 1);
+}
+
+/// A store whose index has all its keys, and twice the bytes of the memory that it will get.
+fn outgrown() -> Modelled {
+    let config = HybridLogConfig { memory_bytes: 64 * PAGE, ..large_index() };
+    let mut store = Modelled::loaded(config, 8000);
+    store.put_all(0..500, 1);
+    (500..1000).for_each(|n| store.delete(n));
+    flush(&store);
+    assert!(store.stat("index_bytes") >= 32 * PAGE);
+    store.config = half_for_the_index();
+    store
+}
+
+#[test]
+fn an_index_that_exceeds_the_memory_moves_to_the_disk() {
+    let mut store = outgrown();
+    store.put_all(7900..8100, 2);
+    (1000..1100).for_each(|n| store.delete(n));
+    // The first crash comes before a checkpoint has named the new file.
+    for (merges, settles) in [(1, false), (1, true), (0, false)] {
+        store.crash(CrashMode::ProcessKill);
+        assert_eq!(store.stat("cold_index_merges"), merges);
+        assert!(store.stat("index_bytes") <= 10 * PAGE);
+        if settles {
+            store.host.settle();
+            assert_eq!(store.files("cold-").len(), 1);
+            store.check_keys(0..8200);
+        }
+    }
+    store.check_sweeps();
+    assert_eq!(store.count_at_rest(), store.model.len() as u64);
+    store.put_all(4000..12_000, 3);
+    store.crash(CrashMode::ProcessKill);
+    store.check_keys(0..12_000);
+}
+
+#[test]
+fn the_older_cold_index_stays_until_a_checkpoint_names_the_one_of_the_opening() {
+    let mut store = outgrown();
+    store.put_all(8000..30_000, 0);
+    store.host.settle();
+    assert_eq!(store.files("cold-").len(), 1);
+    for _ in 0..2 {
+        store.crash(CrashMode::ProcessKill);
+        assert!(store.stat("index_bytes") <= 10 * PAGE);
+    }
+    store.host.settle();
+    assert_eq!(store.files("cold-").len(), 1);
+    store.check_keys(0..30_000);
+}
+
+#[test]
+fn an_index_moves_to_the_disk_although_the_older_cold_index_is_damaged() {
+    let mut store = outgrown();
+    store.put_all(8000..30_000, 0);
+    store.host.settle();
+    flip(&store, &store.files("cold-")[0], 5000);
+    store.crash(CrashMode::ProcessKill);
+    assert!(store.stat("index_bytes") <= 10 * PAGE);
+    store.check_keys(0..30_000);
+}
+
+#[test]
+fn an_index_moves_to_the_disk_with_long_values_a_replayed_clear_and_an_object_tier() {
+    let tiered =
+        |config| HybridLogConfig { object: "objects".to_owned(), disk_bytes: 16 * PAGE, ..config };
+    let mut store = Modelled::loaded(tiered(large_index()), 8000);
+    (0..20).for_each(|n| store.put(n, vec![n as u8; 3 * PAGE as usize]));
+    let other = KeyspaceId(1);
+    store.host.wait(store.engine.put(other, b"key", b"value", None, &OS)).unwrap();
+    flush(&store);
+    store.host.settle();
+    store.host.wait(store.engine.clear_keyspace(other, &OS)).unwrap();
+    assert!(store.stat("segments_object") > 5);
+    store.config = tiered(half_for_the_index());
+    store.crash(CrashMode::ProcessKill);
+    assert!(store.stat("index_bytes") <= 10 * PAGE);
+    assert_eq!(store.host.wait(store.engine.get(other, b"key")).unwrap(), None);
+    store.check_keys(0..8000);
+    store.check_sweeps();
+}
+
+#[test]
+fn a_power_cut_while_an_index_moves_to_the_disk_loses_no_key() {
+    for cut in (0..150).step_by(effort(17, 1)) {
+        let mut store = outgrown();
+        let machine = store.machine.crash(CrashMode::ProcessKill);
+        machine.crash_at(cut);
+        let opened = HybridLogEngine::open(&machine.host(), store.config.clone());
+        machine.host().settle();
+        store.machine = machine;
+        store.crash(CrashMode::Random(cut));
+        drop(opened);
+        store.check_keys(0..8000);
+    }
+}
+
+#[test]
+fn an_index_that_cannot_move_to_the_disk_stays_in_memory() {
+    let mut store = outgrown();
+    store.machine = store.machine.crash(CrashMode::ProcessKill);
+    store.host = store.machine.host();
+    store.machine.set_capacity_bytes(store.machine.used_bytes());
+    store.engine = HybridLogEngine::open(&store.host, store.config.clone()).unwrap();
+    assert!(store.stat("index_bytes") >= 32 * PAGE);
+    assert_eq!(store.files("cold-").len(), 0);
+    store.check_keys(0..8000);
+}
+
+#[test]
+fn only_a_store_far_beyond_the_page_cache_is_read_directly() {
+    let store = Modelled::loaded(small_index(), KEYS);
+    let disk_bytes = store.stat("disk_uncompressed_bytes");
+    let mut machine = store.machine;
+    for (option, is_direct) in
+        [(None, false), (Some(disk_bytes / 3), false), (Some(disk_bytes / 5), true)]
+    {
+        machine = machine.crash(CrashMode::ProcessKill);
+        let host = machine.host();
+        let mut options = HybridLogOptions::default();
+        options.page_cache_bytes = option;
+        let engine = HybridLogEngine::open_with(&host, small_index(), options).unwrap();
+        let before = machine.read_count();
+        let keys = [key(7), key(5000)];
+        let mut found = 0;
+        let visit = &mut |_, _: Entry<'_>| found += 1;
+        host.wait(engine.get_many_with(KS, &[&keys[0], &keys[1]], &ReadOptions::default(), visit))
+            .unwrap();
+        let reads = machine.read_count() - before;
+        assert!(found == 2 && reads >= 4);
+        assert_eq!(machine.direct_read_count(), if is_direct { reads } else { 0 });
+    }
 }

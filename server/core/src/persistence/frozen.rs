@@ -4,17 +4,15 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use ferrokit_engine::{Error, ErrorKind, Result, StoppableClock};
+use ferrokit_engine::{Error, Result, StoppableClock};
 use ferrokit_redis::rdb::RdbError;
 use ferrokit_redis::{KeySet, Store, Transaction};
-use ferrokit_service::memory::MemoryLimit;
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{DirLock, Host};
 
 use super::Persistence;
 use super::checkpoints::CheckpointPaths;
 use crate::system::pool::{Lane, Stop};
-use crate::system::process::ProcessMemory;
 
 const OPERATION: &str = "sync";
 /// How often a checkpoint is taken while clients write, if each meets a commit of several batches.
@@ -84,13 +82,11 @@ impl<'p> Frozen<'p> {
     }
 
     fn take_and_open(&self, host: &Host) -> Result<Store> {
-        if let Some(limit) = MemoryLimit::of_process() {
-            let index_bytes = self.persistence.engine().stats().get("index_bytes").unwrap_or(0);
-            check_room(index_bytes, ProcessMemory::now().anonymous_bytes, limit.bytes)?;
-        }
         self.take()?;
         let url = self.persistence.settings.copy_to_open(host, &self.path)?;
-        let engine = ferrokit_engines::open_parsed(host, &url.with_option("read_only", true))?;
+        let url = url.with_option("read_only", true);
+        let url = url.with_option("read_only_scratch", self.paths.unfinished());
+        let engine = ferrokit_engines::open_parsed(host, &url)?;
         Ok(Store::without_accesses(engine, &host.env))
     }
 
@@ -101,21 +97,6 @@ impl<'p> Frozen<'p> {
         let file = opened.map_err(|error| RdbError::Io { offset: 0, error })?;
         Ok(ScratchFile { file, stop, unsynced_bytes: 0 })
     }
-}
-
-/// A copy loads the engine's index a second time. A refused copy is better than a killed server.
-fn check_room(index_bytes: u64, used_bytes: u64, limit_bytes: u64) -> Result<()> {
-    // For the rest of the copy, and the system's cache.
-    let spare_bytes = limit_bytes / 8;
-    if index_bytes <= spare_bytes / 2 || used_bytes + index_bytes + spare_bytes <= limit_bytes {
-        return Ok(());
-    }
-    let [index, used, limit] = [index_bytes, used_bytes, limit_bytes].map(|bytes| bytes >> 20);
-    let why = format!(
-        "an RDB file needs {index} MiB for a second index, and the server uses {used} of {limit} MiB; \
-         back up with BGSAVE, or raise the limit of memory and keep memory-budget as it is"
-    );
-    Err(Error::new(ErrorKind::OutOfSpace, OPERATION, why))
 }
 
 impl Drop for Frozen<'_> {
@@ -148,17 +129,5 @@ impl Write for ScratchFile<'_> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.file.flush()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_copy_is_refused_only_for_a_large_index_that_does_not_fit() {
-        let fits = |index: u64, used: u64| check_room(index << 20, used << 20, 512 << 20).is_ok();
-        assert!(fits(80, 310) && fits(1, 480));
-        assert!(!fits(150, 310));
     }
 }

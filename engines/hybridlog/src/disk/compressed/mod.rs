@@ -22,6 +22,8 @@ use super::segment::Layout;
 /// A chunk ends with the record that takes it to this length. Longer chunks compress better, and
 /// make each read dearer.
 const CHUNK_BYTES: usize = 4000;
+/// From half of that on, it also ends with so many records. Short ones take long to decompress.
+const CHUNK_RECORDS: usize = 32;
 /// One in so many chunks is compressed first, to see whether the page is worth it.
 const SAMPLED_PARTS: usize = 64;
 /// A page must shrink by one part in so many, and by a block of the file system.
@@ -106,14 +108,18 @@ impl PageCodec {
 fn cut(records: &[u8]) -> Vec<Range<usize>> {
     let mut chunks = Vec::new();
     let mut chunk = 0..0;
+    let mut count = 0;
     while chunk.end < records.len() {
         let rest = &records[chunk.end..];
         let size = record_bytes(rest).map_or(rest.len(), |size| size.min(rest.len()));
+        let full_bytes = if count < CHUNK_RECORDS { CHUNK_BYTES } else { CHUNK_BYTES / 2 };
         // The read of a short record is not to pay for a long one.
-        if size > 2 * CHUNK_BYTES && !chunk.is_empty() || chunk.len() >= CHUNK_BYTES {
+        if size > 2 * CHUNK_BYTES && !chunk.is_empty() || chunk.len() >= full_bytes {
             chunks.push(chunk.clone());
             chunk.start = chunk.end;
+            count = 0;
         }
+        count += 1;
         chunk.end += size;
     }
     chunks.push(chunk);

@@ -33,6 +33,9 @@ use crate::store::{Name, Store};
 const CACHED_PIECES_MAX: usize = 3;
 /// The most concurrent record reads of one operation.
 const READS_AT_A_TIME: usize = 1024;
+/// Reads bypass the system's cache if that holds less than one part in so many of the pages on disk.
+/// They count at their plain size, so up to twice that share of compressed pages may fit.
+const CACHED_PARTS: u64 = 4;
 
 /// A record's bytes, or the sign that the log was truncated beyond it meanwhile.
 enum Fetched {
@@ -218,7 +221,11 @@ impl Store {
         answers: &mut ColdAnswers,
     ) -> Result<()> {
         let Some(tiers) = &self.tiers else { return Ok(()) };
-        let how = if requests.len() == 1 && may_block() { ReadMode::Now } else { ReadMode::Await };
+        let how = if requests.len() == 1 && may_block() {
+            ReadMode::Now
+        } else {
+            self.awaited_mode(tiers)
+        };
         let mut requests = requests.into_iter();
         while requests.len() > 0 {
             // Start all first reads before waiting for any.
@@ -235,6 +242,16 @@ impl Store {
             self.finish_reads(tiers, begun.collect(), how, answers).await?;
         }
         Ok(())
+    }
+
+    /// Returns how to read records without blocking.
+    fn awaited_mode(&self, tiers: &Tiers) -> ReadMode {
+        let pages = self.log.head_page().saturating_sub(self.log.begin_page());
+        let plain_bytes = pages * tiers.config.page_bytes;
+        match tiers.page_cache_bytes {
+            Some(cache_bytes) if plain_bytes / CACHED_PARTS > cache_bytes => ReadMode::Direct,
+            _ => ReadMode::Await,
+        }
     }
 
     async fn finish_reads(

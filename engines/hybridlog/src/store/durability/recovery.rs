@@ -3,6 +3,8 @@
 //! Recovery reads the current checkpoint and its index, and loads the newest pages into memory. It
 //! adds the records that are newer than the index's copy. Then it replays the log, and removes the
 //! files that the checkpoint does not need.
+//!
+//! An index that is too large for the memory is not read. The cold index takes over its keys.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -62,6 +64,15 @@ const PREFETCHED_RECORDS: usize = 16;
 /// The addresses of records that the index does not lead to, by page.
 type Unindexed = BTreeMap<u64, Vec<LogicalAddress>>;
 
+/// What an attempt to open a store must observe. A failed attempt tightens them for the next one.
+#[derive(Clone, Copy)]
+struct Constraints {
+    /// The pages before this one stay on disk.
+    first_loaded_page: u64,
+    /// The stored index is read, however large it is.
+    needs_stored_index: bool,
+}
+
 /// The state of a store before its log is replayed.
 struct InitialState {
     /// The configuration, with the store's actual page size.
@@ -77,6 +88,8 @@ struct InitialState {
 struct LoadedCheckpoint {
     number: u64,
     index_file: IndexFile,
+    /// Whether the table is empty, because that file is too large.
+    is_index_skipped: bool,
     records: Records,
 }
 
@@ -92,15 +105,21 @@ impl Store {
         config: &HybridLogConfig,
         options: HybridLogOptions,
     ) -> Result<(Self, Upkeep, HybridLogConfig)> {
-        Self::open_loading_from(host, config, options, 0)
+        // A cold index in memory would take more of it than the stored index.
+        let needs_stored_index = host.fs.keeps_new_files_in_memory();
+        Self::open_within(
+            host,
+            config,
+            options,
+            Constraints { needs_stored_index, first_loaded_page: 0 },
+        )
     }
 
-    /// As [`open`](Self::open). The pages before `first_loaded` stay on disk.
-    fn open_loading_from(
+    fn open_within(
         host: &Host,
         config: &HybridLogConfig,
         options: HybridLogOptions,
-        first_loaded: u64,
+        constraints: Constraints,
     ) -> Result<(Self, Upkeep, HybridLogConfig)> {
         let fs = &host.fs;
         let directory = config.directory.as_str();
@@ -114,7 +133,7 @@ impl Store {
         // files that it made obsolete.
         fs.sync_dir(directory)?;
         let beginning = match Current::read(&**fs, directory)? {
-            Some(current) => begin_from(host, config, current)?,
+            Some(current) => begin_from(host, config, current, constraints)?,
             None => begin_anew(host, config)?,
         };
         let InitialState { config, facts, table, segments, checkpoint } = beginning;
@@ -126,8 +145,9 @@ impl Store {
         let cold_index = facts.cold_index.map(open_cold_index).transpose()?;
         let cold_index_bytes = cold_index.as_ref().map_or(0, ColdIndexFile::memory_bytes);
         let frames = config.frames_beside(table.bytes() + cold_index_bytes) as u64;
-        let loaded = pages_to_load(&facts, frames);
-        let head = (facts.end_page - loaded).max(first_loaded);
+        let is_index_skipped = checkpoint.as_ref().is_some_and(|it| it.is_index_skipped);
+        let loaded = if is_index_skipped { 0 } else { pages_to_load(&facts, frames) };
+        let head = (facts.end_page - loaded).max(constraints.first_loaded_page);
         let span = Span { begin: facts.begin_page, head, tail: facts.end_page };
         let (buckets, buckets_max) = config.buckets();
         let limits = (buckets, buckets_max.max(table.primaries()));
@@ -142,7 +162,7 @@ impl Store {
             Keyspaces::of(&keyspaces, &facts.in_partitions, next_physical, Arc::clone(&epochs));
         keyspaces.restore_key_lists(&facts.key_lists);
         let segments = segments.with_compression(options.compression)?;
-        let tiers = Tiers::new(host, config, segments, &facts)?;
+        let tiers = Tiers::new(host, config, options.page_cache_bytes, segments, &facts)?;
         let seed = facts.hash_seed;
         let store = Self::of(&host.env, config, seed, span, index, keyspaces, epochs, Some(tiers))?;
         store.cold_index.publish(cold_index, config.read_cache_bytes());
@@ -155,12 +175,30 @@ impl Store {
         if let Some(damaged) = store.load_pages(head, facts.end_page)? {
             // Only records on disk are checked when they are read.
             drop((store, directory_lock));
-            return Self::open_loading_from(host, config, options, damaged + 1);
+            let constraints = Constraints { first_loaded_page: damaged + 1, ..constraints };
+            return Self::open_within(host, config, options, constraints);
+        }
+        if let Some(tiers) = store.tiers.as_ref().filter(|_| is_index_skipped) {
+            tracing::info!(
+                directory,
+                "the index is too large for the memory; it moves to the disk"
+            );
+            match store.make_all_keys_cold(tiers) {
+                Ok(()) => {}
+                // A reader can try again, and must not endanger the store that runs beside it.
+                Err(error) if fs.is_read_only() => return Err(error),
+                Err(error) => {
+                    tracing::warn!(%error, "the index stays in memory, and exceeds the option memory");
+                    drop((store, directory_lock));
+                    let constraints = Constraints { needs_stored_index: true, ..constraints };
+                    return Self::open_within(host, config, options, constraints);
+                }
+            }
         }
         // Needed even if the checkpoint has its own index: writes went on while that was copied.
         let unindexed = match checkpoint {
             Some(_) => {
-                store.index_pages(facts.scan_from.max(facts.hot_begin_page())..facts.end_page)?
+                store.index_pages(facts.scan_from.max(store.hot_begin_page())..facts.end_page)?
             }
             None => Unindexed::new(),
         };
@@ -171,7 +209,8 @@ impl Store {
         if let Some(tiers) = &store.tiers {
             tiers.paging.take_lent_back();
         }
-        store.remove_orphaned_files(current.map(|(number, index)| (number, index.number)))?;
+        let kept = current.map(|(number, index)| (number, index.number));
+        store.remove_orphaned_files(kept, facts.cold_index_number())?;
         let journal = Journal::new(DurableCore::new(log, directory_lock), facts.replay_from);
         if let Some(tiers) = &store.tiers {
             // Cannot fail: no other thread has the store yet.
@@ -396,8 +435,12 @@ impl Store {
         Ok(log)
     }
 
-    /// Removes the files that do not belong to the current checkpoint.
-    fn remove_orphaned_files(&self, kept: Option<(u64, u64)>) -> Result<()> {
+    /// Removes the files that neither the current checkpoint nor this opening needs.
+    fn remove_orphaned_files(
+        &self,
+        kept: Option<(u64, u64)>,
+        stored_cold_index: Option<u64>,
+    ) -> Result<()> {
         let Some(tiers) = &self.tiers else { return Ok(()) };
         let fs = &tiers.host.fs;
         let directory = tiers.config.directory.as_str();
@@ -411,7 +454,9 @@ impl Store {
             if segment::number_of(name).is_some_and(|number| !segments.contains(&number))
                 || is_left(checkpoint_file::number_of(name), kept.map(|kept| kept.0))
                 || is_left(checkpoint_file::index_of(name), kept.map(|kept| kept.1))
-                || is_left(cold_index_file::number_of(name), cold_index)
+                || [cold_index, stored_cold_index]
+                    .iter()
+                    .all(|kept| is_left(cold_index_file::number_of(name), *kept))
                 || name == sorter::NAME
             {
                 fs.remove_file(&join(directory, &entry.name))?;
@@ -472,7 +517,12 @@ fn has_data(fs: &Arc<dyn Fs>, directory: &str) -> Result<bool> {
     }))
 }
 
-fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result<InitialState> {
+fn begin_from(
+    host: &Host,
+    config: &HybridLogConfig,
+    current: Current,
+    constraints: Constraints,
+) -> Result<InitialState> {
     let fs = &host.fs;
     let directory = config.directory.as_str();
     let (facts, records) = Facts::open(&**fs, directory, current.number)?;
@@ -490,14 +540,19 @@ fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result
     let (shape, mut index) = IndexShape::open(&**fs, directory, facts.index, facts.layout.engine)?;
     let path = join(directory, &checkpoint_file::index_name(facts.index));
     let damaged = |what| Error::corruption("hybridlog.open", what, &path, 0);
-    let table = Table::of_image(
-        shape.primaries,
-        shape.overflow_used,
-        shape.overflow_operations,
-        end,
-        || index.word(),
-        damaged,
-    )?;
+    let is_index_skipped = !constraints.needs_stored_index && is_too_large(&shape, &config);
+    let table = match is_index_skipped {
+        // The tags suit a larger table, so a small one could not split its chains on disk.
+        true => Table::new(config.buckets().1, 0)?,
+        false => Table::of_image(
+            shape.primaries,
+            shape.overflow_used,
+            shape.overflow_operations,
+            end,
+            || index.word(),
+            damaged,
+        )?,
+    };
     let index_file = IndexFile {
         number: facts.index,
         primaries: shape.primaries,
@@ -510,8 +565,16 @@ fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result
     let tier = open_objects(host, &config, layout)?;
     let segments = Segments::open(Arc::clone(fs), directory, layout, facts.pages.clone(), tier)?;
     segments.restore_tables(&facts.tables);
-    let checkpoint = Some(LoadedCheckpoint { number: current.number, index_file, records });
+    let checkpoint =
+        Some(LoadedCheckpoint { number: current.number, index_file, is_index_skipped, records });
     Ok(InitialState { config, facts, table, segments, checkpoint })
+}
+
+/// Whether a stored index exceeds both `index_max` and the memory that the read cache leaves.
+fn is_too_large(shape: &IndexShape, config: &HybridLogConfig) -> bool {
+    let (_, primaries_max) = config.buckets();
+    shape.primaries > primaries_max
+        && shape.bytes() + config.read_cache_bytes() > config.memory_bytes
 }
 
 /// Opens the object tier, if one is configured, and reads which segments it holds.

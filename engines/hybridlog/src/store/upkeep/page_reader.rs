@@ -27,6 +27,11 @@ impl PageReader {
         bytes
     }
 
+    /// Blocks until a pending read has ended. The next poll returns its result.
+    pub(super) fn wait(&mut self) {
+        self.0 = self.0.take().map(|(page, read)| (page, read.wait().into()));
+    }
+
     pub(super) fn is_pending(&self) -> bool {
         self.0.is_some()
     }

@@ -75,10 +75,9 @@ impl Settings {
 
     fn engine_with_part(&self, host: &Host, parts: u64) -> Result<EngineUrl> {
         let url = ferrokit_engines::parse_url(host, &self.engine_url())?;
-        match self.budget_bytes() {
-            Some(budget) => ferrokit_engines::with_default_memory(host, url, budget / parts),
-            None => Ok(url),
-        }
+        let Some(budget) = self.budget_bytes() else { return Ok(url) };
+        let url = ferrokit_engines::with_default_memory(host, url, budget / parts)?;
+        ferrokit_engines::with_page_cache_within(url, budget)
     }
 
     /// The URL of a copy of the store in `directory`, which is opened beside the engine.

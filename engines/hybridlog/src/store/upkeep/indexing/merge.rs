@@ -15,8 +15,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use ferrokit_engine::{ErrorKind, Op, Result};
+use ferrokit_engine::{Error, ErrorKind, Op, Result};
 
+use super::lacks_space;
 use crate::address::LogicalAddress;
 use crate::disk::cold_index_file::{ColdIndexFacts, ColdIndexFile, IndexedKey, KEY_BYTES};
 use crate::disk::damaged::DamagedRecord;
@@ -26,9 +27,9 @@ use crate::disk::runs::{BlockFile, Fences, Run, RunWriter};
 use crate::disk::sorter::{SortedItems, Sorter};
 use crate::interrupt::Attempt;
 use crate::keyspaces::{Guessed, PhysicalKeyspace, owner_of};
+use crate::store::Store;
 use crate::store::cold::index::Generation;
 use crate::store::tiers::Tiers;
-use crate::store::upkeep::DiskStore;
 use crate::store::upkeep::page_reader::PageReader;
 
 /// A sorter gets one part in so many of the memory. More than the maximum would take too long to
@@ -88,8 +89,8 @@ enum Phase {
 struct PagePass {
     next_page: u64,
     reader: PageReader,
-    /// When to read again, after the object tier has failed.
-    retry_at: Option<Duration>,
+    /// The last failure of the object tier, and when to read again.
+    failure: Option<(Error, Duration)>,
     keys: Sorter<3>,
 }
 
@@ -135,11 +136,11 @@ impl Merge {
     /// # Errors
     /// `Busy` if an operation does not end.
     pub(super) fn begin(
-        disk: DiskStore<'_>,
+        store: &Store,
+        tiers: &Tiers,
         number: u64,
         older: Option<Arc<Generation>>,
     ) -> Result<Option<Box<Self>>> {
-        let DiskStore { store, tiers, .. } = disk;
         let tally = |physical: &PhysicalKeyspace| {
             let guessed = physical.begin_recount();
             store.guesses.forget(physical, Guessed::Never);
@@ -160,7 +161,7 @@ impl Merge {
         let facts = ColdIndexFacts { number, end_page, ..ColdIndexFacts::default() };
         let plan = Plan { facts, begin: store.log.begin(), older, tallies };
         let reader = PageReader::default();
-        let pass = PagePass { next_page, reader, retry_at: None, keys: new_sorter(tiers) };
+        let pass = PagePass { next_page, reader, failure: None, keys: new_sorter(tiers) };
         Ok(Some(Box::new(Self { plan, phase: Phase::ReadPages(pass) })))
     }
 
@@ -176,11 +177,10 @@ impl Merge {
     ///
     /// # Errors
     /// `Corruption`, `Io`, `OutOfSpace`; the caller removes the file.
-    pub(super) fn step(mut self: Box<Self>, disk: DiskStore<'_>) -> Result<Merged> {
-        let tiers = disk.tiers;
+    pub(super) fn step(mut self: Box<Self>, store: &Store, tiers: &Tiers) -> Result<Merged> {
         let plan = &mut self.plan;
         self.phase = match self.phase {
-            Phase::ReadPages(pass) => pass.step(disk, plan)?,
+            Phase::ReadPages(pass) => pass.step(store, tiers, plan)?,
             Phase::WriteKeys(pass) => pass.step(tiers, plan)?,
             Phase::WriteDeadRecords(pass) => pass.step(tiers, plan)?,
             Phase::Sync(file, mut sync) => {
@@ -193,11 +193,47 @@ impl Merge {
             }
         };
         Ok(match &self.phase {
-            Phase::ReadPages(pass) if pass.reader.is_pending() || pass.retry_at.is_some() => {
+            Phase::ReadPages(pass) if pass.reader.is_pending() || pass.failure.is_some() => {
                 Merged::Waiting(self)
             }
             _ => Merged::Going(self),
         })
+    }
+
+    /// Takes all steps on the calling thread. Blocks.
+    ///
+    /// # Errors
+    /// As [`step`](Self::step), the first failure of the object tier, and `OutOfSpace` if less than a
+    /// segment of the device is left. Another store may be writing to it.
+    pub(super) fn run(
+        mut self: Box<Self>,
+        store: &Store,
+        tiers: &Tiers,
+    ) -> Result<(Box<ColdIndexFile>, Vec<Tally>)> {
+        loop {
+            let free_bytes = tiers.host.fs.free_bytes(&tiers.config.directory);
+            if free_bytes.is_some_and(|bytes| bytes < tiers.segments.pages_bytes()) {
+                return Err(lacks_space());
+            }
+            self = match self.step(store, tiers)? {
+                Merged::Going(merge) => merge,
+                Merged::Waiting(mut merge) => merge.wait().map(|()| merge)?,
+                Merged::Finished(file, tallies) => return Ok((file, tallies)),
+            };
+        }
+    }
+
+    /// Blocks until the next step can go on.
+    fn wait(&mut self) -> Result<()> {
+        match &mut self.phase {
+            Phase::ReadPages(PagePass { failure: Some((error, _)), .. }) => {
+                return Err(error.clone());
+            }
+            Phase::ReadPages(pass) => pass.reader.wait(),
+            Phase::Sync(_, sync) => std::mem::replace(sync, Op::ok(())).wait()?,
+            Phase::WriteKeys(_) | Phase::WriteDeadRecords(_) => {}
+        }
+        Ok(())
     }
 }
 
@@ -212,16 +248,15 @@ impl Plan {
 
 impl PagePass {
     /// A part of step 2.
-    fn step(mut self, disk: DiskStore<'_>, plan: &Plan) -> Result<Phase> {
-        let DiskStore { store, tiers, .. } = disk;
+    fn step(mut self, store: &Store, tiers: &Tiers, plan: &Plan) -> Result<Phase> {
         // Pages that were dropped since step 1 had only records of cleared keyspaces.
         self.next_page = self.next_page.max(store.log.begin_page());
         if self.next_page >= plan.facts.end_page {
             return self.finish(tiers, plan).map(Phase::WriteKeys);
         }
         let now = store.clock.monotonic();
-        self.retry_at.take_if(|at| *at <= now);
-        if self.retry_at.is_some() {
+        self.failure.take_if(|(_, retry_at)| *retry_at <= now);
+        if self.failure.is_some() {
             return Ok(Phase::ReadPages(self));
         }
         let page = self.next_page;
@@ -232,18 +267,17 @@ impl PagePass {
                 if error.kind() == ErrorKind::Io && tiers.segments.is_in_objects(page) =>
             {
                 tracing::warn!(%error, "a merge of the cold index waits for the object tier");
-                self.retry_at = Some(now + READ_RETRY_PAUSE);
+                self.failure = Some((error, now + READ_RETRY_PAUSE));
             }
             Poll::Ready(bytes) => {
-                self.add_page(disk, &bytes?)?;
+                self.add_page(store, tiers, &bytes?)?;
                 self.next_page += 1;
             }
         }
         Ok(Phase::ReadPages(self))
     }
 
-    fn add_page(&mut self, disk: DiskStore<'_>, bytes: &[u8]) -> Result<()> {
-        let DiskStore { store, tiers, .. } = disk;
+    fn add_page(&mut self, store: &Store, tiers: &Tiers, bytes: &[u8]) -> Result<()> {
         let mut at = 0;
         while at < bytes.len() {
             let address = store.log.page_start(self.next_page).plus_words(at as u64 / 8);
@@ -274,7 +308,7 @@ impl PagePass {
         let engine = tiers.segments.layout().engine;
         let file =
             ColdIndexFile::create(&*tiers.host.fs, &tiers.config.directory, &plan.facts, engine)?;
-        let writer = RunWriter::durable(file.clone(), 0);
+        let writer = RunWriter::new(file.clone(), 0);
         Ok(KeyPass { file, keys, newest: None, writer, filter, dead_records: new_sorter(tiers) })
     }
 }
@@ -315,7 +349,7 @@ impl KeyPass {
         let keys = self.writer.finish()?;
         let older = plan.older.as_ref().map(|older| &older.file.dead_records);
         let dead_records = self.dead_records.finish(older)?;
-        let writer = RunWriter::durable(self.file.clone(), keys.0.end_block());
+        let writer = RunWriter::new(self.file.clone(), keys.0.end_block());
         Ok(DeadPass { file: self.file, keys, filter: self.filter, dead_records, writer })
     }
 }

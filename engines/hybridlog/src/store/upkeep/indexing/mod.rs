@@ -6,6 +6,7 @@
 //! | a caller has got a guessed count, and writes have paused | the counts are exact |
 //! | sweeps have searched many keys on disk | the list of dead records answers instead |
 //! | the file is damaged | it is built from all pages |
+//! | the store is opened with too little memory for its hot index | that index begins empty |
 //!
 //! A merge that fails harms no operation. Buckets are shared until one succeeds.
 
@@ -27,7 +28,7 @@ use crate::primitive::Ordering;
 use crate::store::Store;
 use crate::store::cold::damage::is_damage;
 use crate::store::durability::checkpointer::Checkpointer;
-use crate::store::tiers::Tiers;
+use crate::store::tiers::{Tiers, stalled};
 
 /// A merge for room must free at least one part in so many of the hot index's pages.
 const FREED_PARTS: u64 = 4;
@@ -145,7 +146,7 @@ impl Indexing {
             Stage::Idle if !is_short && self.is_due(disk) => self.begin(disk)?,
             Stage::Idle => return Ok(Progress::Idle),
             Stage::Merging(_) if is_short || !has_space_for(disk, 0) => return Err(lacks_space()),
-            Stage::Merging(merge) => match merge.step(disk)? {
+            Stage::Merging(merge) => match merge.step(store, disk.tiers)? {
                 Merged::Going(merge) => self.stage = Stage::Merging(merge),
                 Merged::Waiting(merge) => {
                     self.alarm.set(disk.tiers, INTERVAL_MIN);
@@ -202,7 +203,7 @@ impl Indexing {
             return Err(lacks_space());
         }
         let older = index.current().filter(|_| !index.is_damaged.load(Ordering::Acquire));
-        let Some(merge) = Merge::begin(disk, self.last_number, older)? else {
+        let Some(merge) = Merge::begin(store, tiers, self.last_number, older)? else {
             tiers.paging.want_frame();
             return store.free_frames_in_job(tiers);
         };
@@ -254,8 +255,7 @@ impl Indexing {
         if current != Some(self.last_number) {
             remove_file(tiers, self.last_number);
         }
-        let current_path = current.map(|number| path_of(tiers, number));
-        if is_damage(&error) && current_path.is_some_and(|path| error.file() == Some(&path)) {
+        if store.is_damage_of_cold_index(tiers, &error) {
             store.note_index_damage(&error);
             return Progress::More;
         }
@@ -318,18 +318,7 @@ fn replace_file(
 ) -> Result<()> {
     let DiskStore { store, tiers, .. } = disk;
     let older = store.cold_index.facts().map(|facts| facts.number);
-    store.while_paused("merge", || {
-        store.cold_index.publish(file, tiers.config.read_cache_bytes());
-        let guard = store.epochs.enter();
-        let keyspaces = store.keyspaces.load_paused(&guard);
-        for tally in tallies {
-            if let Some(correction) = tally.correction()
-                && let Some(physical) = keyspaces.by_id(tally.physical)
-            {
-                physical.end_recount(correction);
-            }
-        }
-    })?;
+    store.switch_cold_index(tiers, file, tallies)?;
     // The next checkpoint removes the file that the current one names.
     if let Some(older) = older.filter(|_| older != checkpointer.cold_index_number()) {
         remove_file(tiers, older);
@@ -355,6 +344,53 @@ fn lacks_space() -> Error {
 }
 
 impl Store {
+    /// Gives all keys of the checkpoint to the cold index, while the store is opened. The hot index
+    /// is empty, and no page is in memory. Blocks.
+    ///
+    /// # Errors
+    /// `Corruption`, `Io`, `OutOfSpace`. The files are then as they were.
+    pub(crate) fn make_all_keys_cold(&self, tiers: &Tiers) -> Result<()> {
+        let number = self.cold_index.facts().map_or(0, |facts| facts.number) + 1;
+        let merge =
+            |older| Merge::begin(self, tiers, number, older)?.ok_or_else(stalled)?.run(self, tiers);
+        let merged = match merge(self.cold_index.current()) {
+            Err(error) if self.is_damage_of_cold_index(tiers, &error) => merge(None),
+            merged => merged,
+        };
+        let (mut file, tallies) = merged.inspect_err(|_| remove_file(tiers, number))?;
+        file.facts.hot_begin_page = file.facts.end_page;
+        self.switch_cold_index(tiers, Some(*file), &tallies)?;
+        self.cold_index.merges.fetch_add(1, Ordering::Relaxed);
+        tiers.job.checkpoints.add();
+        Ok(())
+    }
+
+    fn is_damage_of_cold_index(&self, tiers: &Tiers, error: &Error) -> bool {
+        let path = self.cold_index.facts().map(|facts| path_of(tiers, facts.number));
+        is_damage(error) && path.is_some_and(|path| error.file() == Some(&path))
+    }
+
+    /// Lets the operations search `file`, and corrects the counts.
+    fn switch_cold_index(
+        &self,
+        tiers: &Tiers,
+        file: Option<ColdIndexFile>,
+        tallies: &[Tally],
+    ) -> Result<()> {
+        self.while_paused("merge", || {
+            self.cold_index.publish(file, tiers.config.read_cache_bytes());
+            let guard = self.epochs.enter();
+            let keyspaces = self.keyspaces.load_paused(&guard);
+            for tally in tallies {
+                if let Some(correction) = tally.correction()
+                    && let Some(physical) = keyspaces.by_id(tally.physical)
+                {
+                    physical.end_recount(correction);
+                }
+            }
+        })
+    }
+
     pub(crate) fn all_keys(&self) -> u64 {
         let guard = self.epochs.enter();
         self.keyspaces.load_paused(&guard).written().map(PhysicalKeyspace::entries).sum()
