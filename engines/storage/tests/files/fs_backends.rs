@@ -150,15 +150,16 @@ mod uring {
     }
 
     /// How many of a file's first pages the system has cached. Asking caches them.
-    fn cached_pages(path: &str, pages: u64) -> usize {
-        let file = advise(path, rustix::fs::Advice::Random);
-        let is_cached = |page: &u64| {
-            let mut byte = [0];
-            let buffers = &mut [std::io::IoSliceMut::new(&mut byte)];
-            rustix::io::preadv2(&file, buffers, page * 4096, rustix::io::ReadWriteFlags::NOWAIT)
-                .is_ok()
+    fn cached_pages(path: &str, pages: u64) -> u64 {
+        use std::os::unix::fs::FileExt;
+        let device_bytes = || {
+            let counters = std::fs::read_to_string("/proc/thread-self/io").ok()?;
+            counters.lines().find_map(|line| line.strip_prefix("read_bytes: "))?.parse::<u64>().ok()
         };
-        (0..pages).filter(is_cached).count()
+        let file = advise(path, rustix::fs::Advice::Random);
+        let before = device_bytes().unwrap_or(0);
+        (0..pages).for_each(|page| file.read_exact_at(&mut [0], page * 4096).expect("a byte"));
+        pages.saturating_sub((device_bytes().unwrap_or(0) - before) / 4096)
     }
 
     #[test]
@@ -187,10 +188,10 @@ mod uring {
         assert!(ring.wait(beyond).unwrap_err().to_string().contains("ends before"));
         let cached = cached_pages(&path, PAGES);
         uncache();
-        if cached_pages(&path, PAGES) > PAGES as usize / 4 {
-            return ferrokit_testing::skip("this file system keeps all files in memory");
+        if cached_pages(&path, PAGES) > PAGES / 4 {
+            return ferrokit_testing::skip("the system counts no device reads for this file");
         }
-        assert!(cached < PAGES as usize / 2, "{cached} pages are cached");
+        assert!(cached < PAGES / 2, "{cached} pages are cached");
     }
 
     #[test]
