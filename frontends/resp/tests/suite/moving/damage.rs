@@ -111,6 +111,21 @@ fn damage_in_hybridlog_costs_only_its_keys() {
     check("hybridlog:store?page=64KiB");
 }
 
+#[test]
+fn an_export_with_little_memory_saves_what_damage_has_left() {
+    let place = Place::with(&[]);
+    let server = place.serve(&format!("{HYBRIDLOG}&index=4MiB"));
+    pipeline(&mut server.client(), (0..2 * KEYS).map(|n| format!("SET k{n} {}", value(n))));
+    // Two flips hide the record's key, so no index can be built from the pages.
+    stop_and_damage(server, &place, &[value(300), "00300-vvv".to_owned()]);
+    place.expect(&format!("export out.rdb {HYBRIDLOG}&memory=1MiB"), 1, "the file is incomplete");
+    place.expect(
+        "import out.rdb --engine logmap:copy",
+        0,
+        &format!("imported {} keys", 2 * KEYS - 1),
+    );
+}
+
 fn replica_of(primary: &ChildServer, place: &Place) -> ChildServer {
     place.serve(&format!("{HYBRIDLOG} --replicaof 127.0.0.1 {}", primary.port))
 }
