@@ -108,6 +108,22 @@ fn pages_that_would_hardly_shrink_are_not_compressed() {
 }
 
 #[test]
+fn short_records_are_compressed_only_if_they_shrink_by_half() {
+    // The first two shrink by two fifths.
+    for (len, random_len, is_compressed) in [(1000, 560, true), (32, 16, false), (32, 0, true)] {
+        let host = SimMachine::new(1).host();
+        let engine = open(&host, HybridLogConfig { memory_bytes: 64 * PAGE, ..config() }, "lz4");
+        for key in 0..200 * PAGE / (len + 28) {
+            let mut value = vec![0; len as usize];
+            SmallRng::seed_from_u64(key).fill(&mut value[..random_len]);
+            host.wait(engine.put(KS, &key.to_be_bytes(), &value, None, &OS)).unwrap();
+        }
+        let percent = stored_percent(&engine);
+        assert_eq!(percent < 90, is_compressed, "{percent} % with {random_len} of {len} bytes");
+    }
+}
+
+#[test]
 fn they_are_mapped_moved_backed_up_and_compacted() {
     let tiered = HybridLogConfig {
         mapped_bytes: 16 * PAGE,

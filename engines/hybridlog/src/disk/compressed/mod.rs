@@ -29,6 +29,9 @@ const SAMPLED_PARTS: usize = 64;
 /// A page must shrink by one part in so many, and by a block of the file system.
 const SAVED_PARTS: usize = 3;
 const SAVED_BYTES_MIN: usize = 4096;
+/// A page of short records must shrink by half. Its table is twice as large, and the read of one record
+/// decodes dozens, which costs a cold read a third more CPU time.
+const SAVED_PARTS_OF_SHORT_RECORDS: usize = 2;
 
 /// Compresses pages with one algorithm, and reads those of all.
 #[derive(Clone)]
@@ -91,7 +94,9 @@ impl PageCodec {
             self.blocks.encode(self.context("", 0, 0), sample, &mut stored)?;
             plain_bytes += sample.len();
         }
-        Ok(stored.len() + plain_bytes / SAVED_PARTS < plain_bytes)
+        let is_short = records.len() < chunks.len() * CHUNK_BYTES * 3 / 4;
+        let parts = if is_short { SAVED_PARTS_OF_SHORT_RECORDS } else { SAVED_PARTS };
+        Ok(stored.len() + plain_bytes / parts < plain_bytes)
     }
 
     /// A block is valid only in its own page and engine.
