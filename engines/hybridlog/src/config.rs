@@ -56,8 +56,8 @@ pub struct HybridLogConfig {
     /// `memory`: the memory budget in bytes. A multiple of `page`, at least eight pages.
     ///
     /// Without a directory it limits the data, including record overhead. With a directory it
-    /// covers pages, index and read cache together. Pages yield memory to the other two, but keep
-    /// at least a sixteenth.
+    /// covers pages, index and read cache together. The pages yield memory to the other two, down
+    /// to about a sixteenth. After that the read cache yields to the index.
     pub memory_bytes: u64,
     /// `page`: bytes of a page, a power of two from 4 KiB to 64 MiB. A key and its value take at
     /// most half a page. With 0, the default, an existing directory keeps its page size. A new
@@ -344,6 +344,11 @@ impl HybridLogConfig {
     pub(crate) fn frames_beside(&self, bytes: u64) -> usize {
         let frames = (self.memory_bytes.saturating_sub(bytes) / self.page_bytes) as usize;
         frames.max(self.frames_min())
+    }
+
+    /// Returns the memory that the fewest pages leave.
+    pub(crate) fn memory_beside_pages(&self) -> u64 {
+        self.memory_bytes - self.frames_min() as u64 * self.page_bytes
     }
 
     /// Returns the size limit of the read cache in bytes.

@@ -10,12 +10,12 @@
 //!
 //! The copies lie in a ring of words, oldest first; positions count words and never fall. A copy
 //! that is hit in the oldest quarter is copied to the newest end (a second chance), the others are
-//! overwritten.
+//! overwritten. When memory is short, the end of the ring is *withheld*, and writers skip it.
 //!
 //! There are no latches. A writer takes its words by adding to `tail`, *then* writes. A reader
 //! copies, *then* looks at `tail` again, and discards a copy that may have been overwritten. Two
-//! writers a whole ring apart may write the same words. So each record carries a checksum, bound to
-//! its address, and a mismatch is a miss.
+//! writers a whole ring apart may write the same words, and withheld words become zeros. So each
+//! record carries a checksum, bound to its address, and a mismatch is a miss.
 
 use std::cell::Cell;
 use std::io;
@@ -36,8 +36,10 @@ const RECORD_PARTS: usize = 32;
 /// in the rest.
 const ADDRESS_BITS: u32 = LogicalAddress::BITS;
 const MIN_WORDS: usize = 512;
-/// How many times the cache reports its growth while it fills.
+/// The cache reports its growth, and is withheld, in so many steps.
 const GROWTH_STEPS: usize = 64;
+/// One part in so many of the ring is never withheld.
+const KEPT_PARTS: usize = 8;
 
 /// The cache.
 pub(crate) struct ReadCache {
@@ -46,6 +48,8 @@ pub(crate) struct ReadCache {
     index: Words,
     /// The position after the newest copy.
     tail: CachePadded<AtomicU64>,
+    /// The words of the ring that are not withheld.
+    allowed_words: AtomicU64,
 }
 
 impl ReadCache {
@@ -64,12 +68,40 @@ impl ReadCache {
         }
         // Position 0 would make an entry that says "none".
         let tail = CachePadded(AtomicU64::new(1));
-        Ok(Some(Self { ring: Words::zeroed(ring)?, index: Words::zeroed(entries)?, tail }))
+        let allowed_words = AtomicU64::new(ring as u64);
+        let index = Words::zeroed(entries)?;
+        Ok(Some(Self { ring: Words::zeroed(ring)?, index, tail, allowed_words }))
+    }
+
+    /// Lets the cache take at most `bytes`, but at least its index and a part of its ring. Returns the
+    /// rest of its memory to the system.
+    pub(crate) fn allow_bytes(&self, bytes: u64) {
+        let len = self.ring.len();
+        let words = ((bytes / 8) as usize).saturating_sub(self.index.len());
+        let steps = (words.min(len) * GROWTH_STEPS / len).max(GROWTH_STEPS / KEPT_PARTS);
+        let allowed = len * steps / GROWTH_STEPS;
+        let before = self.allowed_words() as usize;
+        if allowed != before {
+            self.allowed_words.store(allowed as u64, Ordering::Relaxed);
+        }
+        if allowed < before {
+            self.ring.give_back(allowed..len);
+        }
+    }
+
+    /// Returns the part of its [used bytes](Self::used_bytes) that cannot be withheld.
+    pub(crate) fn least_bytes(&self) -> u64 {
+        let words = self.ring.len() / KEPT_PARTS + self.index.len();
+        self.used_bytes().min(words as u64 * 8)
+    }
+
+    fn allowed_words(&self) -> u64 {
+        self.allowed_words.load(Ordering::Relaxed)
     }
 
     /// Returns an upper bound of the bytes allocated so far.
     pub(crate) fn used_bytes(&self) -> u64 {
-        let words = self.tail.0.load(Ordering::Relaxed).min(self.ring.len() as u64);
+        let words = self.tail.0.load(Ordering::Relaxed).min(self.allowed_words());
         match words {
             0 | 1 => 0,
             words => (words + self.index.len() as u64) * 8,
@@ -105,7 +137,7 @@ impl ReadCache {
             let Some(age) = self.copy(position, address, bytes) else { continue };
             let Some(record) = read_record(bytes, address) else { continue };
             let shown = show(&record, bytes);
-            if age > self.ring.len() as u64 / 4 * 3 {
+            if age + self.allowed_words() / 4 > self.ring.len() as u64 {
                 self.insert(address, bytes);
             }
             return Some(shown);
@@ -139,18 +171,20 @@ impl ReadCache {
         if words > self.ring.len() / RECORD_PARTS || words >> (64 - ADDRESS_BITS) != 0 {
             return false;
         }
+        let len = self.ring.len() as u64;
         let position = loop {
             let position = self.tail.0.fetch_add(words as u64, Ordering::AcqRel);
-            if (position % self.ring.len() as u64) as usize + words <= self.ring.len() {
+            if position % len + words as u64 <= self.allowed_words() {
                 break position;
             }
+            self.tail.0.fetch_max((position / len + 1) * len, Ordering::AcqRel);
         };
         if position >> POSITION_BITS != 0 {
             return false;
         }
         // A reader that sees any of the new words must also see the new tail.
         fence(Ordering::Release);
-        let at = (position % self.ring.len() as u64) as usize;
+        let at = (position % len) as usize;
         let first = (words as u64) << ADDRESS_BITS | address.get();
         self.ring[at].store(first, Ordering::Relaxed);
         for (word, chunk) in self.ring[at + 1..at + words].iter().zip(bytes.chunks_exact(8)) {
@@ -161,7 +195,7 @@ impl ReadCache {
         let (bucket, tag) = self.bucket_of(address);
         self.victim(bucket, tag).store(tag << POSITION_BITS | position, Ordering::Release);
         let step = (self.ring.len() / GROWTH_STEPS) as u64;
-        position < self.ring.len() as u64 && position / step != (position + words as u64) / step
+        position < len && position / step != (position + words as u64) / step
     }
 
     /// Returns the entry to be overwritten: one of the same tag, else the oldest.
@@ -257,6 +291,21 @@ mod tests {
         let kept = (1..100_000).filter(|&number| value_of(&cache, number).is_some()).count();
         assert!((300..600).contains(&kept), "{kept}");
         assert!(cache.used_bytes() <= 64 << 10);
+    }
+
+    #[test]
+    fn a_withheld_part_is_skipped_and_used_again_later() {
+        let cache = ReadCache::new(1 << 20).unwrap().unwrap();
+        for (bytes, least, most) in
+            [(1 << 20, 6000, 7500), (1 << 19, 2500, 3200), (0, 700, 900), (1 << 30, 6000, 7500)]
+        {
+            cache.allow_bytes(bytes);
+            (1..20_000).for_each(|number| add(&cache, number));
+            let is_kept = |number: &u64| value_of(&cache, *number) == Some(value(*number));
+            let kept = (1..20_000).rev().filter(is_kept).count();
+            assert!((least * 3 / 4..most).contains(&kept), "{kept} records in {bytes} bytes");
+            assert!(cache.used_bytes() <= bytes.clamp(1 << 18, 1 << 20));
+        }
     }
 
     #[test]

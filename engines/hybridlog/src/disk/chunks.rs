@@ -196,6 +196,7 @@ impl Reader {
         Error::corruption("hybridlog.open", what, &self.path, self.offset)
     }
 
+    #[cold]
     fn next_chunk(&mut self) -> Result<()> {
         let left = self.file.len()?.saturating_sub(self.offset);
         if left < CHUNK_HEADER_BYTES as u64 {
@@ -204,33 +205,30 @@ impl Reader {
         let header = self.file.read_at(self.offset, CHUNK_HEADER_BYTES).wait()?;
         let mut header = Fields(&header);
         let len = header.u32().unwrap_or(0) as usize;
-        if len == 0 || len > CHUNK_BYTES || (len + CHUNK_HEADER_BYTES) as u64 > left {
+        let is_whole = (1..=CHUNK_BYTES).contains(&len) && len.is_multiple_of(8);
+        if !is_whole || (len + CHUNK_HEADER_BYTES) as u64 > left {
             return Err(self.corruption("a chunk of a wrong length"));
         }
         let at = self.offset + CHUNK_HEADER_BYTES as u64;
         self.file.begin_read(at + len as u64, READ_AHEAD_BYTES);
-        self.chunk = self.file.read_now(at, len)?;
-        if Some(xxh3_64_with_seed(&self.chunk, self.offset)) != header.u64() {
+        let chunk = self.file.read_now(at, len)?;
+        if chunk.len() != len || Some(xxh3_64_with_seed(&chunk, self.offset)) != header.u64() {
             return Err(self.corruption("a chunk does not match its checksum"));
         }
+        self.chunk = chunk;
         self.offset = at + len as u64;
         self.at = 0;
         Ok(())
     }
 
-    #[inline]
+    #[inline(always)]
     fn bytes(&mut self) -> Result<[u8; 8]> {
-        let mut word = [0; 8];
         if self.at == self.chunk.len() {
             self.next_chunk()?;
         }
-        match self.chunk.get(self.at..self.at + 8) {
-            Some(bytes) => word.copy_from_slice(bytes),
-            // A chunk consists of whole words.
-            None => return Err(self.corruption("a chunk of a wrong length")),
-        }
-        self.at += 8;
-        Ok(word)
+        let word = self.chunk[self.at..].first_chunk().expect("a chunk has whole words");
+        self.at += word.len();
+        Ok(*word)
     }
 
     /// Returns the next number.

@@ -21,9 +21,16 @@ pub(crate) struct KeyFilter {
 impl KeyFilter {
     /// Returns an empty filter for up to so many keys.
     pub(crate) fn new(keys: u64, bytes_max: u64) -> Self {
-        let words = (keys * BITS_PER_KEY_MAX).div_ceil(64).min(bytes_max / 8);
+        let words = Self::bytes_for(keys, bytes_max) / 8;
         let probes = (words * 64 / keys.max(1) * 2 / 3).clamp(1, PROBES_MAX);
         Self { words: vec![0; words as usize], probes }
+    }
+
+    /// Returns the size of such a filter. With less than a bit for a key it would rule out too few
+    /// keys for its memory, so there is none.
+    pub(crate) fn bytes_for(keys: u64, bytes_max: u64) -> u64 {
+        let words = (keys * BITS_PER_KEY_MAX).div_ceil(64).min(bytes_max / 8);
+        if words * 64 < keys { 0 } else { words * 8 }
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -58,7 +65,7 @@ mod tests {
     fn every_key_passes_and_the_fewer_others_the_larger_the_filter() {
         const KEYS: u64 = 10_000;
         let key = |n: u64| IndexedKey([xxh3_64(&n.to_le_bytes()), 0, 0]);
-        for (bytes_max, percent) in [(0, 100..101), (KEYS / 4, 35..45), (u64::MAX, 0..3)] {
+        for (bytes_max, percent) in [(KEYS / 9, 100..101), (KEYS / 4, 35..45), (u64::MAX, 0..3)] {
             let mut filter = KeyFilter::new(KEYS, bytes_max);
             (0..KEYS).for_each(|n| filter.insert(key(n)));
             assert!((0..KEYS).all(|n| filter.may_have(key(n))));

@@ -94,7 +94,7 @@ impl KeyHash {
 pub(crate) struct Entry(pub(crate) u64);
 
 impl Entry {
-    const TAG_BITS: u32 = 14;
+    pub(super) const TAG_BITS: u32 = 14;
     const TENTATIVE: u64 = 1 << 62;
     /// Set by the thread that holds the bucket's latch. Only that thread may change the entry; the
     /// compare-and-swap of any other thread fails.

@@ -17,6 +17,7 @@
 //! of `growth` waits for no latch.
 
 pub(crate) mod entry;
+mod image;
 pub(crate) mod latches;
 mod shared;
 pub(crate) mod table;
@@ -68,6 +69,13 @@ pub(crate) struct Tables {
     pub(crate) current: Arc<Table>,
     /// While the index grows, the previous table, with the buckets not yet migrated.
     old: Option<Arc<Table>>,
+}
+
+impl Tables {
+    /// Returns the bytes of the previous table; 0 unless the index grows.
+    pub(crate) fn old_bytes(&self) -> u64 {
+        self.old.as_ref().map_or(0, |old| old.bytes())
+    }
 }
 
 /// The index.
@@ -123,7 +131,7 @@ impl HashIndex {
     }
 
     /// Returns an index that begins as `table`, which has these bits of the hashes as tags. It
-    /// grows beyond its limit until it [may share](Self::allow_sharing) its buckets.
+    /// shares no further buckets until that is [allowed](Self::allow_sharing).
     pub(crate) fn of(
         table: Table,
         (primaries_min, primaries_max): (u64, u64),
@@ -245,7 +253,7 @@ impl HashIndex {
     /// Returns the bytes of all buckets, including the old table's during growth.
     pub(crate) fn bytes(&self, guard: &Guard<'_>) -> u64 {
         let tables = self.tables.load(guard);
-        tables.current.bytes() + tables.old.as_ref().map_or(0, |old| old.bytes())
+        tables.current.bytes() + tables.old_bytes()
     }
 
     /// Returns whether the index should and may grow.
@@ -289,25 +297,13 @@ impl HashIndex {
     /// # Errors
     /// `OutOfSpace` if the allocation fails.
     pub(crate) fn start_growth(&self, guard: &Guard<'_>) -> Result<Growth, Error> {
-        self.start_growth_up_to(self.primaries_max, guard)
-    }
-
-    /// Begins to double the index, whatever its limit.
-    ///
-    /// # Errors
-    /// As [`start_growth`](Self::start_growth).
-    pub(crate) fn start_growth_beyond(&self, guard: &Guard<'_>) -> Result<Growth, Error> {
-        self.start_growth_up_to(u64::MAX, guard)
-    }
-
-    fn start_growth_up_to(&self, limit: u64, guard: &Guard<'_>) -> Result<Growth, Error> {
         let _growth = lock(&self.growth);
         let tables = self.tables.load(guard);
         if tables.old.is_some() {
             return Ok(Growth::Begun);
         }
         let current = &tables.current;
-        if current.primaries() >= limit {
+        if current.primaries() >= self.primaries_max {
             return Ok(Growth::AtLimit);
         }
         if self.paused.load(Ordering::Acquire) != 0 {

@@ -5,7 +5,6 @@
 //!
 //! A table never grows; [`HashIndex`](super::HashIndex) replaces it.
 
-use std::ops::Range;
 use std::sync::Mutex;
 
 use ferrokit_engine::{Error, ErrorKind};
@@ -75,12 +74,12 @@ pub(crate) struct Table {
     primaries: u64,
     overflow_capacity: u64,
     /// Overflow buckets handed out, to operations and to migration.
-    overflow_used: CachePadded<AtomicU64>,
+    pub(super) overflow_used: CachePadded<AtomicU64>,
     /// Overflow buckets handed out to operations, which may take `operation_limit`.
-    overflow_operations: CachePadded<AtomicU64>,
+    pub(super) overflow_operations: CachePadded<AtomicU64>,
     operation_limit: u64,
     /// The numbers of empty overflow buckets that were handed out before.
-    free_overflow: Mutex<Vec<u64>>,
+    pub(super) free_overflow: Mutex<Vec<u64>>,
     pub(super) tidied_buckets: AtomicU64,
     /// Whether a bucket without a free slot becomes a shared one: the table has no larger
     /// successor.
@@ -187,7 +186,7 @@ impl Table {
     }
 
     #[inline]
-    fn word(&self, bucket: u64, word: usize) -> &AtomicU64 {
+    pub(super) fn word(&self, bucket: u64, word: usize) -> &AtomicU64 {
         &self.words[bucket as usize * BUCKET_WORDS + word]
     }
 
@@ -217,6 +216,12 @@ impl Table {
     #[inline]
     pub(crate) fn prefetch(&self, hash: KeyHash) {
         prefetch(self.word(self.bucket_of(hash.low()), 0));
+    }
+
+    /// Prefetches the overflow bucket after `bucket`, if there is one.
+    #[inline]
+    pub(crate) fn prefetch_overflow(&self, bucket: u64) {
+        prefetch(self.word(self.next(bucket).unwrap_or(bucket), 0));
     }
 
     /// All slots of the chain of buckets that begins at `bucket`.
@@ -475,104 +480,6 @@ impl Table {
     /// Returns the number of overflow buckets that operations took.
     pub(crate) fn overflow_operations(&self) -> u64 {
         self.overflow_operations.0.load(Ordering::Relaxed)
-    }
-
-    /// Returns the words of `buckets` for a checkpoint; primary buckets come first. Latches, holds
-    /// and versions are cleared, as are links beyond the first `overflow` overflow buckets. Other
-    /// threads may change the table meanwhile, so only each single word is consistent.
-    pub(crate) fn image(
-        &self,
-        buckets: Range<u64>,
-        overflow: u64,
-    ) -> impl Iterator<Item = u64> + '_ {
-        buckets.flat_map(move |bucket| {
-            let entries =
-                (0..ENTRIES).map(move |index| self.slot(bucket, index).load().at_rest().0);
-            let control = self.control(bucket).at_rest(overflow).0;
-            entries.chain(std::iter::once(control))
-        })
-    }
-
-    /// Returns the table of an [`image`](Self::image).
-    ///
-    /// # Errors
-    /// `OutOfSpace`; those of `next`; `corruption` for an invalid image.
-    pub(crate) fn of_image(
-        primaries: u64,
-        overflow: u64,
-        overflow_operations: u64,
-        end: LogicalAddress,
-        mut next: impl FnMut() -> Result<u64, Error>,
-        corruption: impl Fn(&'static str) -> Error,
-    ) -> Result<Self, Error> {
-        let table = Self::new(primaries, overflow)?;
-        for bucket in 0..primaries + overflow {
-            for index in 0..ENTRIES {
-                let entry = Entry(next()?);
-                if entry.address() >= end || entry != entry.at_rest() {
-                    return Err(corruption("an entry of the index is out of range"));
-                }
-                table.word(bucket, index).store(entry.0, Ordering::Relaxed);
-            }
-            let control = Control(next()?);
-            if control != control.at_rest(overflow) {
-                return Err(corruption("a link of the index is out of range"));
-            }
-            table.control_word(bucket).store(control.0, Ordering::Relaxed);
-            if control.is_shared() {
-                table.shared_buckets.0.fetch_add(1, Ordering::Relaxed);
-                table.was_shared.store(1, Ordering::Relaxed);
-            }
-        }
-        table.overflow_used.0.store(overflow, Ordering::Relaxed);
-        table.overflow_operations.0.store(overflow_operations.min(overflow), Ordering::Relaxed);
-        if !table.free_unlinked_overflow() {
-            return Err(corruption("a link of the index is out of range"));
-        }
-        table.drop_duplicates();
-        Ok(table)
-    }
-
-    /// Frees the overflow buckets of an image that no primary bucket leads to. Returns `false` if
-    /// two links lead to one, as in a circle.
-    fn free_unlinked_overflow(&self) -> bool {
-        let mut is_linked = vec![false; self.overflow_used() as usize];
-        for bucket in 0..self.primaries {
-            for part in std::iter::successors(self.next(bucket), |part| self.next(*part)) {
-                if std::mem::replace(&mut is_linked[(part - self.primaries) as usize], true) {
-                    return false;
-                }
-            }
-        }
-        for (number, _) in (0..).zip(is_linked).filter(|(_, is_linked)| !is_linked) {
-            // It may have been linked during the copy. Recovery adds such entries from the pages.
-            (0..BUCKET_WORDS).for_each(|word| {
-                self.word(self.primaries + number, word).store(0, Ordering::Relaxed)
-            });
-            lock(&self.free_overflow).push(number);
-        }
-        true
-    }
-
-    /// Keeps one entry per tag in each bucket. An image may have two, if one slot was freed and
-    /// another claimed during the copy. Either may be dropped: a record that only one of them
-    /// reaches was written or removed during the copy, and recovery adds it from the pages.
-    fn drop_duplicates(&self) {
-        let mut seen = Vec::new();
-        for bucket in 0..self.primaries {
-            seen.clear();
-            for slot in self.slots(bucket) {
-                let entry = slot.load();
-                if entry == Entry::FREE {
-                    continue;
-                }
-                if seen.contains(&entry.tag()) {
-                    slot.0.store(Entry::FREE.0, Ordering::Relaxed);
-                } else {
-                    seen.push(entry.tag());
-                }
-            }
-        }
     }
 
     /// Returns the bytes of the buckets in use.

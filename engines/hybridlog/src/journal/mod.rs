@@ -69,6 +69,19 @@ pub(crate) enum Change<'a> {
     Edit(KeyEdit<'a>),
 }
 
+impl<'a> Change<'a> {
+    /// The key that it changes, if it is about one.
+    pub(crate) fn key(&self) -> Option<(KeyspaceId, &'a [u8])> {
+        match *self {
+            Self::Put { keyspace, key, .. }
+            | Self::Delete { keyspace, key }
+            | Self::Expired { keyspace, key }
+            | Self::Edit(KeyEdit { keyspace, key, .. }) => Some((keyspace, key)),
+            Self::Clear { .. } | Self::Swap { .. } => None,
+        }
+    }
+}
+
 impl<'a> From<Change<'a>> for Delta<'a> {
     fn from(change: Change<'a>) -> Self {
         use ferrokit_engine::Change as Shown;

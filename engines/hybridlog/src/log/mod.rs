@@ -138,7 +138,7 @@ impl RecordLog {
         span: Span,
     ) -> Result<Self, Error> {
         let no_memory =
-            || Error::new(ErrorKind::OutOfSpace, "open", "no memory for the record log");
+            || Error::new(ErrorKind::OutOfSpace, "open", "no address space for the record log");
         let all = frames + lendable;
         let words = all.checked_shl(page_words_log2).ok_or_else(no_memory)?;
         let words = Words::zeroed(words).map_err(|error| no_memory().with_source(error))?;

@@ -296,6 +296,7 @@ impl Store {
         if let Some(tiers) = &self.tiers {
             tiers.stats_into(&self.log, &mut stats);
             self.cold_index.stats_into(&mut stats);
+            stats.push("memory_excess_bytes", self.excess_bytes(tiers));
         }
         stats
     }

@@ -4,7 +4,9 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::HashMap;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 
 use ferrokit_engine::{
     Durability, Entry, KeyspaceId, KvEngine, KvEngineExt, KvRead, ReadOptions, SweepCursor,
@@ -14,6 +16,8 @@ use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::Host;
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 use ferrokit_testing::effort;
+
+use crate::many_keys::Modelled;
 
 const KS: KeyspaceId = KeyspaceId::DEFAULT;
 const MEMORY: WriteOptions = WriteOptions::with_durability(Durability::Memory);
@@ -246,5 +250,40 @@ fn writes_survive_after_a_full_index_was_emptied() {
             model.insert(key(n), value);
         }
         host.wait(engine.close()).unwrap();
+    }
+}
+
+/// The checkpoint's copy of the index has no overflow bucket left for the keys that came after it.
+#[test]
+fn a_recovery_does_not_grow_the_index_beyond_its_limit() {
+    const BUCKETS: u64 = 256;
+    for seed in 0..effort(2, 10) {
+        let config = HybridLogConfig {
+            memory_bytes: 1 << 20,
+            index_bytes: BUCKETS * 64,
+            index_bytes_max: BUCKETS * 64,
+            checkpoint_bytes: 1 << 20,
+            ..config("data")
+        };
+        let mut store = Modelled::new(seed, config);
+        store.put_all(0..1500, 0);
+        let engine = Arc::clone(&store.engine);
+        let mut flush = engine.as_checkpoint().unwrap().flush();
+        assert!(Pin::new(&mut flush).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        while store.stat("checkpoint_running") == 0 {
+            store.host.background.step();
+        }
+        for round in 1..3 {
+            store.put_all(1500..2500, round);
+        }
+        (2000..2100).for_each(|n| store.delete(n));
+        store.host.wait(flush).unwrap();
+        for _ in 0..2 {
+            store.crash(CrashMode::ProcessKill);
+            assert_eq!(store.stat("index_buckets"), BUCKETS, "seed {seed}");
+            store.check_keys(0..2600);
+            store.check_sweeps();
+            store.host.wait(store.engine.as_checkpoint().unwrap().flush()).unwrap();
+        }
     }
 }

@@ -9,7 +9,7 @@ use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::Host;
 use ferrokit_storage::sim::SimMachine;
 
-use crate::support::{KS, MEMORY, OS, stat};
+use crate::support::{self, KS, MEMORY, OS, PAGE, stat};
 
 const MIB: u64 = 1 << 20;
 
@@ -79,4 +79,37 @@ fn beside_a_large_index_the_pages_shrink_and_a_checkpoint_keeps_pace() {
     put(&host, &engine, 0..1400, &[7; 8000], &OS);
     assert!(stat(&engine, "pages_used_bytes") <= 4 * MIB);
     assert!(stat(&engine, "checkpoints") > 0);
+}
+
+/// With pages this small, the expiry index takes a 40th of the data.
+#[test]
+fn the_read_cache_yields_to_indexes_that_grow_with_the_data_and_an_excess_is_shown() {
+    const BUDGET: u64 = 64 * PAGE;
+    let host = SimMachine::new(1).host();
+    let config = HybridLogConfig {
+        memory_bytes: BUDGET,
+        read_cache_percent: 50,
+        index_bytes_max: 8 * PAGE,
+        ..support::config()
+    };
+    let engine = HybridLogEngine::open(&host, config).unwrap();
+    let tomorrow = Some(host.env.clock.now().plus(86_400_000));
+    let grow_and_read = |keys: Range<u64>| {
+        for key in keys.clone() {
+            host.wait(engine.put(KS, &key.to_be_bytes(), &[7; 1900], tomorrow, &MEMORY)).unwrap();
+        }
+        host.settle();
+        for key in keys.take(200) {
+            assert!(host.wait(engine.get(KS, &key.to_be_bytes())).unwrap().is_some());
+        }
+        host.settle();
+        let parts = ["read_cache_bytes", "pages_used_bytes", "index_bytes", "expiry_index_bytes"];
+        (parts.map(|name| stat(&engine, name)), stat(&engine, "memory_excess_bytes"))
+    };
+    let (parts, excess) = grow_and_read(0..300);
+    assert!(parts[0] > BUDGET * 2 / 5 && excess == 0, "{parts:?}, {excess}");
+    let (parts, excess) = grow_and_read(300..1800);
+    assert!(parts.iter().sum::<u64>() <= BUDGET && excess == 0, "{parts:?}, {excess}");
+    let (parts, excess) = grow_and_read(1800..5000);
+    assert!(parts[0] < BUDGET / 6 && excess > BUDGET / 4, "{parts:?}, {excess}");
 }

@@ -210,7 +210,9 @@ fn a_closed_engine_has_nothing_to_replay() {
 fn what_is_read_again_is_not_read_from_disk_again() {
     let machine = SimMachine::new(6);
     let host = machine.host();
-    let engine = HybridLogEngine::open(&host, config()).unwrap();
+    // An index without a limit would take the memory of the read cache.
+    let config = HybridLogConfig { index_bytes_max: 8 * PAGE, ..config() };
+    let engine = HybridLogEngine::open(&host, config).unwrap();
     fill(&host, &engine, KEYS, 1, &MEMORY);
     check(&host, &engine, 50, 1);
     let reads = stat(&engine, "cold_reads");

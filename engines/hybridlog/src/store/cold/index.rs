@@ -160,8 +160,9 @@ impl ColdIndex {
         self.merge_bytes.load(Ordering::Acquire) != 0
     }
 
+    /// Without that of a running merge.
     pub(crate) fn memory_bytes(&self) -> u64 {
-        self.current().map_or(0, |it| it.memory_bytes()) + self.merge_bytes.load(Ordering::Acquire)
+        self.current().map_or(0, |it| it.memory_bytes())
     }
 
     pub(crate) fn stats_into(&self, stats: &mut Stats) {

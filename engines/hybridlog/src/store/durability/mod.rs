@@ -8,6 +8,7 @@ pub(crate) mod backup;
 pub(crate) mod checkpoint;
 pub(crate) mod checkpointer;
 pub(crate) mod recovery;
+mod reindexing;
 pub(crate) mod replay;
 mod syncs;
 pub(crate) mod unlogged;

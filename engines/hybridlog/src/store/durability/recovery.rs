@@ -1,12 +1,11 @@
 //! Recovery: opening a store's directory.
 //!
 //! Recovery reads the current checkpoint and its index, and loads the newest pages into memory. It
-//! adds the records that are newer than the index's copy. Then it replays the log, and removes the
-//! files that the checkpoint does not need.
+//! [adds](super::reindexing) the records that are newer than the index's copy. Then it replays the
+//! log, and removes the files that the checkpoint does not need.
 //!
 //! An index that is too large for the memory is not read. The cold index takes over its keys.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
@@ -22,28 +21,22 @@ use crate::address::LogicalAddress;
 use crate::config::{HybridLogConfig, MAX_BATCH_BYTES, MAX_BATCH_OPS};
 use crate::disk::checkpoint_file::{self, Current, Facts, IndexShape, Records};
 use crate::disk::cold_index_file::{self, ColdIndexFile};
-use crate::disk::damaged::DamagedRecord;
-use crate::disk::image::{StoredRecord, load_page, read_record};
+use crate::disk::image::load_page;
 use crate::disk::packed::{Packing, read_key};
 use crate::disk::place::{Objects, Places};
 use crate::disk::segment::{self, Layout, Segments};
 use crate::disk::{seed_file, sorter};
-use crate::epoch::{Epochs, Guard, SLOTS};
+use crate::epoch::{Epochs, SLOTS};
 use crate::index::HashIndex;
-use crate::index::entry::{KeyHash, TagBits};
-use crate::index::table::{Access, Table};
-use crate::interrupt::{Attempt, Interrupt};
+use crate::index::entry::TagBits;
+use crate::index::table::Table;
 use crate::journal::{self, Journal};
-use crate::keyspaces::{KeyspaceFacts, Keyspaces, owner_of};
-use crate::log::record::Blueprint;
-use crate::log::{Purpose, Span};
+use crate::keyspaces::{KeyspaceFacts, Keyspaces};
+use crate::log::Span;
 use crate::options::HybridLogOptions;
 use crate::primitive::Ordering;
 use crate::store::Store;
 use crate::store::cold::damage::is_damage;
-use crate::store::operations::chain::Lookup;
-use crate::store::operations::long::lost;
-use crate::store::operations::write::{Stored, blueprint};
 use crate::store::tiers::Tiers;
 use crate::store::upkeep::Upkeep;
 use crate::tools::exchange;
@@ -58,11 +51,6 @@ const THREADS_MAX: usize = 8;
 /// If less than one part in so many of a store fits its frames, only so many bytes are loaded.
 const LOADED_PARTS: u64 = 8;
 const LOADED_BYTES_OF_LARGE_STORE: u64 = 1 << 20;
-/// The buckets of so many records are fetched together.
-const PREFETCHED_RECORDS: usize = 16;
-
-/// The addresses of records that the index does not lead to, by page.
-type Unindexed = BTreeMap<u64, Vec<LogicalAddress>>;
 
 /// What an attempt to open a store must observe. A failed attempt tightens them for the next one.
 #[derive(Clone, Copy)]
@@ -196,14 +184,7 @@ impl Store {
             }
         }
         // Needed even if the checkpoint has its own index: writes went on while that was copied.
-        let unindexed = match checkpoint {
-            Some(_) => {
-                store.index_pages(facts.scan_from.max(store.hot_begin_page())..facts.end_page)?
-            }
-            None => Unindexed::new(),
-        };
-        store.index.allow_sharing(&store.epochs.enter());
-        store.copy_to_tail(unindexed)?;
+        store.reindex(facts.scan_from.max(store.hot_begin_page())..facts.end_page)?;
         let current = checkpoint.as_ref().map(|it| (it.number, it.index_file));
         let log = store.replay(host, config, &facts, checkpoint.map(|it| it.records))?;
         if let Some(tiers) = &store.tiers {
@@ -237,7 +218,7 @@ impl Store {
 
     /// Calls `work` for each page, in any order. Uses several threads for many pages, because
     /// checking and copying a page takes longer than reading it.
-    fn for_each_page(
+    pub(super) fn for_each_page(
         &self,
         pages: Range<u64>,
         work: impl Fn(u64) -> Result<()> + Sync,
@@ -269,103 +250,6 @@ impl Store {
             take_part();
         });
         failure.into_inner().map_or(Ok(()), Err)
-    }
-
-    /// Adds the records of pages to an index that was copied before they were written.
-    ///
-    /// Records were linked at the head of their chain in address order, so the highest address
-    /// becomes the entry. Records marked removed had no effect, and are skipped. See
-    /// `docs/design.md`, "Incremental checkpoints". Returns the records of shared buckets: the
-    /// pages do not tell which entry led to those.
-    fn index_pages(&self, pages: Range<u64>) -> Result<Unindexed> {
-        let Some(tiers) = &self.tiers else { return Ok(Unindexed::new()) };
-        let unindexed = Mutex::new(Unindexed::new());
-        self.for_each_page(pages, |page| {
-            let bytes = tiers.segments.read_page_as_it_is(page)?;
-            let mut records = Vec::new();
-            let mut at = 0;
-            while at < bytes.len() {
-                let address = LogicalAddress::new(page, at as u64 / 8, tiers.page_words_log2);
-                let mut damaged = None;
-                let record = record_or_marker(tiers, &bytes[at..], address, &mut damaged)?;
-                at += record.size_bytes;
-                if !record.header.is_removed() {
-                    records.push((self.name(record.physical, record.key).hash, address));
-                }
-            }
-            let mut shared = Vec::new();
-            for group in records.chunks(PREFETCHED_RECORDS) {
-                let linked =
-                    self.attempt("hybridlog.open", |guard| self.index_records(guard, group));
-                shared.extend(linked.map_err(|interrupt| interrupt.into_error("hybridlog.open"))?);
-            }
-            if !shared.is_empty() {
-                lock(&unindexed).insert(page, shared);
-            }
-            Ok(())
-        })?;
-        Ok(unindexed.into_inner().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    /// Returns those of the records whose buckets are shared. Repeating it does no harm.
-    fn index_records(
-        &self,
-        guard: &Guard<'_>,
-        records: &[(KeyHash, LogicalAddress)],
-    ) -> Attempt<Vec<LogicalAddress>> {
-        let current = &self.index.tables(guard).current;
-        records.iter().for_each(|(hash, _)| current.prefetch(*hash));
-        let mut shared = Vec::new();
-        for &(hash, address) in records {
-            let table = self.index.settle(hash.low(), self, guard)?;
-            if table.is_shared(hash) {
-                shared.push(address);
-                continue;
-            }
-            let (slot, head) = table.find_or_create(hash, Access::Shared, self.hot_begin())?;
-            if head.address() < address && !slot.exchange(head, head.with_address(address)) {
-                return Err(Interrupt::Again);
-            }
-            self.help_index(guard);
-        }
-        Ok(shared)
-    }
-
-    /// Links a copy of each record, in their order. The checkpoint has counted their keys already.
-    fn copy_to_tail(&self, records: Unindexed) -> Result<()> {
-        let Some(tiers) = &self.tiers else { return Ok(()) };
-        for (page, addresses) in records {
-            let bytes = tiers.segments.read_page_as_it_is(page)?;
-            for address in addresses {
-                let at = address.offset(tiers.page_words_log2) * 8;
-                let mut damaged = None;
-                let record = record_or_marker(tiers, &bytes[at..], address, &mut damaged)?;
-                let name = self.name(record.physical, record.key);
-                let stored = Stored { bytes: record.value, is_long: record.header.is_long() };
-                let is_tombstone = record.header.is_tombstone();
-                let plan =
-                    Blueprint { is_tombstone, ..blueprint(&name, stored, record.expire_at, 0) };
-                let linked = self.attempt("hybridlog.open", |guard| {
-                    let table = self.table_for(&name, guard)?;
-                    let place = match self.find(table, &name, Access::Shared)? {
-                        Lookup::Found(found) => {
-                            let latched = found.record.latch().ok_or(Interrupt::Again)?;
-                            return self.relocate(&found, latched, &plan, Purpose::Write);
-                        }
-                        Lookup::Cold(cold) => cold.entry,
-                        Lookup::Absent(place) => place,
-                    };
-                    self.insert(table, place, &name, &plan, None)?.map(drop).ok_or(Interrupt::Again)
-                });
-                linked.map_err(|interrupt| interrupt.into_error("hybridlog.open"))?;
-                self.count_moved_expiry(
-                    self.keyspaces.load_paused(&self.epochs.enter()),
-                    address,
-                    &plan,
-                );
-            }
-        }
-        Ok(())
     }
 
     fn replay(
@@ -464,33 +348,6 @@ impl Store {
         }
         Ok(())
     }
-}
-
-/// Returns the record at the start of `bytes` or, if it is damaged, a loss marker for its key, which
-/// borrows from `damaged`. A damaged piece becomes a tombstone.
-///
-/// # Errors
-/// `Corruption` if the key cannot be told: the index might lead to its older value.
-fn record_or_marker<'b>(
-    tiers: &Tiers,
-    bytes: &'b [u8],
-    address: LogicalAddress,
-    damaged: &'b mut Option<(DamagedRecord, Vec<u8>)>,
-) -> Result<StoredRecord<'b>> {
-    if let Some(record) = read_record(bytes, address) {
-        return Ok(record);
-    }
-    let error = tiers.damaged(address);
-    tiers.segments.damage.note(&error);
-    let marker = lost::marker(&error);
-    let record = DamagedRecord::of(bytes, address).filter(DamagedRecord::is_proven).ok_or(error)?;
-    let (record, marker) = damaged.insert((record, marker));
-    let DamagedRecord { header, physical, size_bytes, .. } = *record;
-    let (header, value) = match header.is_tombstone() || owner_of(physical).is_some() {
-        true => (header.as_tombstone(), &[][..]),
-        false => (header.as_long(), &marker[..]),
-    };
-    Ok(StoredRecord { header, physical, key: &record.key, value, expire_at: 0, size_bytes })
 }
 
 /// A quarter of the frames stays free for new writes. Pages that would serve few of the reads are not

@@ -3,10 +3,12 @@
 use ferrokit_engine::{
     Capabilities, Completion, Durability, Edit, Error, KeyEdit, KeyspaceId, Parts, Result, Update,
 };
+use smallvec::SmallVec;
 
 use crate::config::MAX_BATCH_BYTES;
 use crate::journal::Change;
 use crate::store::cold::damage::is_damage;
+use crate::store::operations::prefetch::KEYS_PER_STEP;
 use crate::store::{Intent, Store};
 
 /// The limits of any configuration: the journal may have been written with more memory.
@@ -27,7 +29,20 @@ impl Store {
     /// safe, because replayed writes free frames themselves.
     pub(super) fn replay_record(&self, changes: &[Change<'_>]) -> Result<()> {
         self.check_many_samples();
-        changes.iter().try_for_each(|change| self.replay_change(*change))
+        for group in changes.chunks(KEYS_PER_STEP) {
+            self.prefetch_changes(group);
+            group.iter().try_for_each(|change| self.replay_change(*change))?;
+        }
+        Ok(())
+    }
+
+    /// Lets the cache misses of the keys overlap. Nearly all records have one keyspace.
+    fn prefetch_changes(&self, changes: &[Change<'_>]) {
+        let mut named = changes.iter().filter_map(Change::key).peekable();
+        let Some(&(keyspace, _)) = named.peek().filter(|_| changes.len() > 1) else { return };
+        let keys: SmallVec<[&[u8]; KEYS_PER_STEP]> =
+            named.filter(|(other, _)| *other == keyspace).map(|(_, key)| key).collect();
+        self.prefetch(keyspace, &keys);
     }
 
     fn replay_change(&self, change: Change<'_>) -> Result<()> {

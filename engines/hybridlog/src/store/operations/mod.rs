@@ -26,7 +26,7 @@ pub(crate) mod expiry;
 mod key_lists;
 pub(crate) mod long;
 mod parts;
-mod prefetch;
+pub(crate) mod prefetch;
 pub(crate) mod read;
 mod read_many;
 pub(crate) mod scratch;

@@ -8,7 +8,7 @@ use crate::log::record::Record;
 use crate::store::{Name, Store};
 
 /// The keys of one step: about as many cache misses as a CPU can have outstanding.
-const KEYS_PER_STEP: usize = 16;
+pub(crate) const KEYS_PER_STEP: usize = 16;
 
 impl Store {
     /// Prefetches the keys' buckets, then their records, then the rest of their values, so that the cache misses overlap.
@@ -28,6 +28,9 @@ impl Store {
             let hashed = self.name(physical, key);
             table.prefetch(hashed.hash);
             *name = Some(hashed);
+        }
+        for name in names.iter().flatten() {
+            table.prefetch_overflow(table.bucket_of(name.hash.low()));
         }
         let mut records = [None; KEYS_PER_STEP];
         for (record, name) in records.iter_mut().zip(names.iter().flatten()) {

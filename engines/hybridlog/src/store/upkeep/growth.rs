@@ -119,12 +119,6 @@ impl Store {
         {
             let guard = self.epochs.enter();
             if !self.index.is_growing(&guard) {
-                if self.tiers.is_some() && self.journal().is_none() {
-                    // Recovery must take every logged write, even beyond `index_max`. Compaction
-                    // may have made room for these keys before the crash, and does not run yet.
-                    self.index.start_growth_beyond(&guard)?;
-                    return Ok(true);
-                }
                 if self.ask_for_growth() {
                     return Ok(false);
                 }

@@ -11,6 +11,7 @@
 //! | [`clearing`], [`cleared_garbage`] | dropping the pages of cleared keyspaces; measuring their records |
 //! | [`memory_compaction`] | reclaiming memory, in an engine without a data directory |
 //! | [`resident_compaction`] | reclaiming memory, in an engine with one whose pages are all in memory |
+//! | [`memory_shares`] | dividing the memory between indexes, read cache and pages |
 //! | [`paging`] | flushing pages to disk, and evicting them from memory |
 //! | [`tombstones`] | freeing the index entries of tombstones that leave memory |
 //! | [`durability`](super::durability) | checkpoints and backups |
@@ -35,6 +36,7 @@ mod growth;
 mod indexing;
 pub(crate) mod mailbox;
 pub(crate) mod memory_compaction;
+mod memory_shares;
 pub(crate) mod migration;
 mod page_reader;
 pub(crate) mod paging;
@@ -53,6 +55,7 @@ use self::erasure::Erasure;
 use self::full_compaction::FullCompaction;
 use self::growth::IndexGrowth;
 use self::indexing::Indexing;
+use self::memory_shares::MemoryWatch;
 use self::migration::Migration;
 use self::purge::Purge;
 use self::resident_compaction::ResidentCompaction;
@@ -73,6 +76,7 @@ pub(crate) struct Upkeep {
 #[derive(Default)]
 struct DiskTasks {
     checkpointer: Checkpointer,
+    memory: MemoryWatch,
     backups: Backups,
     purge: Purge,
     migration: Migration,
@@ -143,6 +147,7 @@ impl DiskTasks {
         let DiskStore { store, tiers, journal } = disk;
         let Self {
             checkpointer,
+            memory,
             backups,
             purge,
             migration,
@@ -168,6 +173,7 @@ impl DiskTasks {
         }
         unless_full(store.move_pages(tiers).map(|()| Progress::Idle))?;
         store.grow_if_wanted(tiers)?;
+        memory.step(store, tiers);
         let progress = any_more([
             unless_full(checkpointer.step(disk))?,
             backups.step(disk, checkpointer)?,

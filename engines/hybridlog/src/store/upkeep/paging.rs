@@ -18,15 +18,10 @@ use ferrokit_engine::{Error, ErrorKind, Result};
 use super::DiskStore;
 use crate::address::LogicalAddress;
 use crate::disk::image::seal_page;
-use crate::key_list::LISTED_KEY_MEMORY_BYTES;
 use crate::log::RESERVED_FRAMES;
 use crate::primitive::{AtomicU64, Backoff, Ordering};
-use crate::read_cache::ReadCache;
 use crate::store::Store;
 use crate::store::tiers::{Tiers, stalled};
-
-/// The tables of compressed pages may take one part in so many of the memory.
-const TABLE_MEMORY_PARTS: u64 = 4;
 
 /// The state of paging. Writers ask for frames here. Recovery moves the pages until the upkeep job
 /// begins.
@@ -39,7 +34,7 @@ pub(crate) struct Paging {
     /// The free frames that a writer waits for.
     wanted_frames: AtomicU64,
     /// Frames beyond the configured memory that a batch has.
-    lent_frames: Arc<AtomicU64>,
+    pub(super) lent_frames: Arc<AtomicU64>,
     /// Whether the last flush found the device full.
     is_blocked: AtomicBool,
 }
@@ -87,7 +82,7 @@ impl Paging {
         taken.is_ok().then(|| LentFrames { lent: Arc::clone(&self.lent_frames), words, job })
     }
 
-    fn is_blocked(&self) -> bool {
+    pub(super) fn is_blocked(&self) -> bool {
         self.is_blocked.load(Ordering::Acquire)
     }
 }
@@ -179,7 +174,7 @@ impl Store {
     }
 
     /// Returns how many free frames an ordinary write of `words` words needs.
-    fn frames_for(&self, words: u64) -> u64 {
+    pub(super) fn frames_for(&self, words: u64) -> u64 {
         RESERVED_FRAMES as u64 + words.div_ceil(self.log.page_words() as u64 / 2)
     }
 
@@ -191,33 +186,6 @@ impl Store {
                 Ok(())
             }
             moved => moved,
-        }
-    }
-
-    /// Gives the pages the memory that the indexes, the read cache and the lists of partitions leave.
-    fn divide_memory(&self, tiers: &Tiers) {
-        let index_bytes = {
-            let guard = self.epochs.enter();
-            let bytes = self.index.bytes(&guard);
-            let grows = tiers.job.wants_growth.load(Ordering::Acquire);
-            if grows { bytes + 2 * self.index.tables(&guard).current.bytes() } else { bytes }
-        };
-        let cache_bytes = tiers.read_cache.as_ref().map_or(0, ReadCache::used_bytes);
-        let listed = self.keyspaces.load_paused(&self.epochs.enter()).listed_partition_keys();
-        let other_bytes = index_bytes
-            + self.cold_index.memory_bytes()
-            + self.log.expiries.bytes()
-            + tiers.segments.table_bytes()
-            + cache_bytes
-            + listed * LISTED_KEY_MEMORY_BYTES;
-        let mut frames = tiers.config.frames_beside(other_bytes)
-            + tiers.paging.lent_frames.load(Ordering::Acquire) as usize;
-        if tiers.paging.is_blocked() {
-            // No page can be evicted. Removals free space, so they get frames anyway.
-            frames = frames.max(self.log.used_frames() + self.frames_for(1) as usize);
-        }
-        if frames != self.log.frames_allowed() {
-            self.log.allow_frames(frames);
         }
     }
 
@@ -319,9 +287,8 @@ impl Store {
     /// A store begins to compress when it outgrows its memory. It goes on while it has compressed
     /// pages, or their compaction would take more space than it frees.
     fn compresses_pages(&self, tiers: &Tiers) -> bool {
-        let table_bytes = tiers.segments.table_bytes();
-        (self.has_outgrown_memory() || table_bytes > 0)
-            && table_bytes < tiers.config.memory_bytes / TABLE_MEMORY_PARTS
+        (self.has_outgrown_memory() || tiers.segments.table_bytes() > 0)
+            && self.has_memory_for_tables(tiers)
     }
 
     /// Writes a read-only page to its segment. On a full device it takes its space from the

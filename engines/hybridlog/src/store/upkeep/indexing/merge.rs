@@ -23,7 +23,7 @@ use crate::disk::cold_index_file::{ColdIndexFacts, ColdIndexFile, IndexedKey, KE
 use crate::disk::damaged::DamagedRecord;
 use crate::disk::image::read_record;
 use crate::disk::key_filter::KeyFilter;
-use crate::disk::runs::{BlockFile, Fences, Run, RunWriter};
+use crate::disk::runs::{BLOCK_BYTES, BlockFile, Fences, Run, RunWriter};
 use crate::disk::sorter::{SortedItems, Sorter};
 use crate::interrupt::Attempt;
 use crate::keyspaces::{Guessed, PhysicalKeyspace, owner_of};
@@ -112,9 +112,11 @@ struct DeadPass {
     writer: RunWriter<2>,
 }
 
-/// The most memory that a merge takes: two sorters, and the new filter.
-pub(super) fn memory_bytes(tiers: &Tiers) -> u64 {
-    2 * sorter_bytes(tiers) + tiers.config.filter_bytes_max()
+/// The memory that a merge of so many keys takes: two sorters, and the new filter and fences.
+pub(super) fn memory_bytes(tiers: &Tiers, keys: u64) -> u64 {
+    let filter_bytes = KeyFilter::bytes_for(keys, tiers.config.filter_bytes_max());
+    let fence_bytes = keys * KEY_BYTES / BLOCK_BYTES * 8;
+    2 * sorter_bytes(tiers) + filter_bytes + fence_bytes
 }
 
 fn sorter_bytes(tiers: &Tiers) -> u64 {

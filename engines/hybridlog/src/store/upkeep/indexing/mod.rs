@@ -207,7 +207,7 @@ impl Indexing {
             tiers.paging.want_frame();
             return store.free_frames_in_job(tiers);
         };
-        index.merge_bytes.store(merge::memory_bytes(tiers), Ordering::Release);
+        index.merge_bytes.store(merge::memory_bytes(tiers, store.all_keys()), Ordering::Release);
         self.stage = Stage::Merging(merge);
         Ok(())
     }
