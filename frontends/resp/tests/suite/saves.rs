@@ -397,6 +397,30 @@ fn a_start_removes_the_files_of_a_save_that_was_killed() {
 }
 
 #[test]
+fn compact_frees_the_space_of_expired_fields_and_of_deleted_collections() {
+    let server = TestServer::on("hybridlog:{}?memory=1MiB&page=64KiB&garbage=90&compression=none");
+    let mut client = server.client();
+    let value = "x".repeat(500);
+    let fields = Vec::from_iter((0..4000).map(|number| format!("field:{number}")));
+    for key in ["expiring", "deleted"] {
+        for some in fields.chunks(50) {
+            let pairs = some.join(&format!(" {value} "));
+            client.check(&format!("HSET {key} {pairs} {value}"), ":50\r\n");
+        }
+    }
+    let at = server_millis(&mut client) + 2000;
+    for some in fields[100..].chunks(100) {
+        client.ask(&format!("HPEXPIREAT expiring {at} FIELDS 100 {}", some.join(" ")));
+    }
+    until("the fields expire", || server_millis(&mut client) > at);
+    client.check("DEL deleted", ":1\r\n");
+    client.check("COMPACT", OK);
+    let data_bytes: u64 = info_field(&mut client, "engine_data_bytes").parse().unwrap();
+    assert!(data_bytes < 500_000, "{data_bytes}");
+    client.check("HLEN expiring", ":100\r\n");
+}
+
+#[test]
 fn compact_frees_the_space_of_deleted_keys() {
     // With this much garbage allowed, the engine would not compact by itself.
     let server = TestServer::on("hybridlog:{}?memory=1MiB&page=64KiB&garbage=90&compression=none");

@@ -4,6 +4,8 @@
 //! it remove the others by its [index](ferrokit_engine::Expiries). The engine reports each removal. If
 //! it has no index, the cycle searches the databases in small sweeps instead.
 
+use std::time::Duration;
+
 use ferrokit_protocol::refusal::Result;
 
 use crate::concurrency::pace::note_work;
@@ -12,6 +14,9 @@ pub use crate::store::expiry::ExpiryFigures;
 
 /// The keys that are removed, or told of, before the task may pause.
 const KEYS_AT_ONCE: usize = 128;
+/// A caller that waits for the cycles looks so many times, with this pause.
+const LOOKS_MAX: u32 = 3000;
+const LOOK_PAUSE: Duration = Duration::from_millis(10);
 
 impl Store {
     /// One step of the cycle. It removes about `budget` expired keys and some expired fields, and
@@ -58,6 +63,25 @@ impl Store {
             self.pause().await;
         }
         Ok(has_more)
+    }
+
+    /// Waits until the cycles have removed the fields that are due now, and the pages of collections that
+    /// are gone. To an engine these are live data. It waits half a minute at most, because under a
+    /// steady load there may always be more.
+    pub async fn wait_for_removals(&self) {
+        let start = self.now();
+        for _ in 0..LOOKS_MAX {
+            if self.is_replica() || self.expiry_schedule().is_paused() {
+                return;
+            }
+            self.note_expired_collections();
+            let has_fields =
+                self.expiry_schedule().fields().next_at().is_some_and(|at| at <= start);
+            if !has_fields && !self.may_reclaim() {
+                return;
+            }
+            self.env().timer.sleep(LOOK_PAUSE).await;
+        }
     }
 
     /// Sends the notifications of the keys that are known to have expired.

@@ -53,7 +53,7 @@ impl FieldSchedule {
     }
 
     /// When the cycle has work next, unless a write comes first.
-    pub(super) fn next_at(&self) -> Option<UnixMillis> {
+    pub(crate) fn next_at(&self) -> Option<UnixMillis> {
         let state = self.state.try_lock().filter(|_| !self.is_outdated.load(Ordering::Acquire));
         match state.and_then(|state| state.mark) {
             Some(FieldMark::Absent) => None,

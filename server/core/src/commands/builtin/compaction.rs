@@ -1,11 +1,8 @@
 //! COMPACT: frees the space of dead data now.
 
-use std::sync::Arc;
-
-use ferrokit_engine::KvEngine;
 use ferrokit_module::Arity::Exactly;
 use ferrokit_module::{Categories, Flags, Outcome, Wait};
-use ferrokit_redis::Refusal;
+use ferrokit_redis::{Refusal, Store};
 
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
@@ -29,16 +26,18 @@ async fn compact(cx: &mut Context<'_>) -> Outcome {
     if let Some(outcome) = resumed {
         return outcome.map(|()| cx.reply.ok());
     }
-    let engine = Arc::clone(cx.services.store().own_engine());
-    let work = async move { Box::new(compact_engine(&*engine).await) as _ };
+    let store = cx.services.persistence.shared_store();
+    let work = async move { Box::new(compact_store(&store).await) as _ };
     suspend(cx, Wait::Work(Box::pin(work)));
     Ok(())
 }
 
-async fn compact_engine(engine: &dyn KvEngine) -> Outcome {
+async fn compact_store(store: &Store) -> Outcome {
+    let engine = store.own_engine();
     let Some(compaction) = engine.as_compaction() else {
         let name = engine.capabilities().engine;
         return Err(Refusal::Text(format!("ERR the engine {name} has no files to compact").into()));
     };
+    store.wait_for_removals().await;
     Ok(compaction.compact_all().await?)
 }
