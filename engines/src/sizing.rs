@@ -106,6 +106,9 @@ mod hybridlog {
 
     use super::{Sizing, bytes_of};
 
+    /// Its pages follow its memory and stay for good. With less, they would not take keys of 4 KiB.
+    const LEAST_BYTES_OF_NEW_STORE: u64 = 8 << 20;
+
     pub(super) struct HybridLog;
 
     impl Sizing for HybridLog {
@@ -117,8 +120,10 @@ mod hybridlog {
             // If the directory cannot be read, the opening says why.
             let directory = Some(url.path()).filter(|path| !path.is_empty());
             let stored = || tools::page_bytes(host, directory?).ok()?;
-            let page_bytes = bytes_of(url, "page")?.or_else(stored);
-            Ok(HybridLogConfig::least_memory_bytes(page_bytes))
+            Ok(match bytes_of(url, "page")?.or_else(stored) {
+                None if directory.is_some() => LEAST_BYTES_OF_NEW_STORE,
+                page_bytes => HybridLogConfig::least_memory_bytes(page_bytes),
+            })
         }
 
         fn with_page_cache(&self, url: EngineUrl, bytes: u64) -> EngineUrl {
@@ -202,6 +207,7 @@ mod tests {
         for (text, offered, expected) in [
             ("hybridlog:data", 100 * MIB + 1, 96 * MIB),
             ("hybridlog:", 0, 32 * MIB),
+            ("hybridlog:data", 0, 8 * MIB),
             ("hybridlog:data?memory=16MiB", 100 * MIB, 16 * MIB),
             ("hybridlog:data?page=16MiB", 100 * MIB, 128 * MIB),
             ("lsm:data", 512 * MIB, 512 * MIB),

@@ -6,6 +6,12 @@ use std::path::{Path, PathBuf};
 /// `memory.high` the system does not kill a process, but nearly stops it.
 const LIMIT_FILES: [&str; 3] = ["memory.limit_in_bytes", "memory.max", "memory.high"];
 
+/// The address space that the allocator and the threads reserve, however little they use.
+const RESERVED_ADDRESS_BYTES: u64 = 3 << 29;
+/// An engine maps several times the memory that it uses.
+const ADDRESS_PARTS: u64 = 3;
+const LEAST_BYTES_IN_ADDRESS_SPACE: u64 = 64 << 20;
+
 /// The memory of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -54,15 +60,16 @@ fn meminfo_bytes(read: Read<'_>, field: &str) -> Option<u64> {
     line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// Half of `ulimit -v` or `ulimit -d`, because an engine maps much more than it uses.
+/// The memory that fits `ulimit -v` and `ulimit -d`.
 fn address_space_bytes(read: Read<'_>) -> Option<u64> {
     let limits = read(Path::new("/proc/self/limits"));
     let soft_limit = |name: &str| {
         let line = limits.lines().find_map(|line| line.strip_prefix(name))?;
         line.split_whitespace().next()?.parse::<u64>().ok()
     };
-    let lowest = ["Max address space", "Max data size"].into_iter().filter_map(soft_limit).min();
-    lowest.map(|bytes| bytes / 2)
+    let lowest = ["Max address space", "Max data size"].into_iter().filter_map(soft_limit).min()?;
+    let bytes = lowest.saturating_sub(RESERVED_ADDRESS_BYTES) / ADDRESS_PARTS;
+    Some(bytes.max(LEAST_BYTES_IN_ADDRESS_SPACE).min(lowest / 2))
 }
 
 /// The limit of a group also binds all groups below it.
@@ -133,6 +140,10 @@ mod tests {
             "Max data size  unlimited  unlimited  bytes\nMax address space  6000  9000  bytes\n";
         let files = [MEMINFO, ("/proc/self/limits", limits)];
         assert_eq!(limit_with(&files), Some((3000, "the limit of address space")));
+        for (limit, expected) in [(1_u64 << 30, 64 << 20), (3 << 30, 512 << 20)] {
+            let limits = format!("Max data size  {limit}  unlimited  bytes\n");
+            assert_eq!(limit_with(&[("/proc/self/limits", &limits)]).unwrap().0, expected);
+        }
     }
 
     #[test]

@@ -52,7 +52,7 @@ fn run(mut arguments: Arguments, _: Vec<Module>) -> Result<ExitCode> {
     let Some(target) = target else {
         return show(&archive.list(&host)?.to_string()).map(|()| ExitCode::SUCCESS);
     };
-    let url = settings.engine_to_open(&host)?;
+    let url = settings.engine_to_adopt(&host)?;
     let finish = |engine: &Arc<dyn KvEngine>| {
         let store = Store::without_accesses(Arc::clone(engine), &host.env);
         host.wait(check_whole(&store))?;

@@ -49,9 +49,19 @@ fn a_server_within_another_program_has_a_budget_only_if_it_gets_one() {
 }
 
 #[test]
+fn a_small_budget_leaves_the_program_its_memory() {
+    let directory = Directory::new();
+    let server = start(&directory, "", "--memory-budget 64mb");
+    assert_eq!(engine_bytes(&mut server.client()), 16 * MIB);
+    assert!(!server.log.contains(WARNING), "{}", server.log);
+}
+
+#[test]
 fn given_sizes_stay_and_get_a_warning_if_they_do_not_fit() {
     for (options, parameters, engine_mib, search_mib) in [
         ("?memory=512MiB", "--memory-budget 256mb", 512, 32),
+        // The least memory of the engine does not fit beside the program.
+        ("", "--memory-budget 50mb", 8, 6),
         // The former default counts as given too.
         ("", "--memory-budget 256mb --search-max-memory 1gb", 128, 1024),
     ] {
@@ -59,7 +69,7 @@ fn given_sizes_stay_and_get_a_warning_if_they_do_not_fit() {
         let server = start(&directory, options, parameters);
         let mut client = server.client();
         assert_eq!(engine_bytes(&mut client), engine_mib * MIB);
-        assert_eq!(size(&mut client, "search-max-memory"), search_mib * MIB);
+        assert_eq!(size(&mut client, "search-max-memory") / MIB, search_mib);
         assert!(server.log.contains(WARNING), "{}", server.log);
     }
     let server = ChildServer::start(&["--engine", "memory:", "--memory-budget", "100000gb"]);

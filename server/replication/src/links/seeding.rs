@@ -163,7 +163,7 @@ impl Seed<'_> {
         let clock = Arc::new(StoppableClock::stopped(Arc::clone(&host.env.clock)));
         let stopped = Host { env: Env { clock, ..host.env.clone() }, ..host.clone() };
         // No other store is open yet. With less memory, the copy might give up its index for good.
-        let url = settings.engine_to_open(host)?.with_path(&self.staging)?;
+        let url = settings.engine_to_adopt(host)?.with_path(&self.staging)?;
         let engine = ferrokit_engines::open_parsed(&stopped, &url)?;
         let store = Store::without_accesses(engine, &host.env);
         let recorded = host.wait(self.write_records(&store, of, history));

@@ -52,6 +52,21 @@ fn a_full_sync_under_writes_and_swaps_copies_between_any_engines() {
 }
 
 #[test]
+fn a_replica_with_a_small_budget_opens_a_checkpoint_with_large_pages() {
+    let directories = [Directory::new(), Directory::new()];
+    let paths = directories.each_ref().map(Directory::path);
+    paths.iter().for_each(|path| std::fs::create_dir(path).unwrap());
+    let [here, there] = paths.each_ref().map(String::as_str);
+    let primary = Node::with(&format!("hybridlog:{here}/data"), &[("dir", here)]);
+    write(&mut primary.client(), &Dice::new(8), 50);
+    let address = format!("127.0.0.1 {}", primary.port());
+    let parameters = [("dir", there), ("replicaof", &address), ("memory-budget", "64mb")];
+    let mut replica = Node::with(&format!("hybridlog:{there}/data"), &parameters);
+    replica.expect_same_as(&primary);
+    assert_eq!(primary.syncs(), [1, 1]);
+}
+
+#[test]
 fn a_replica_that_starts_without_a_store_gets_a_checkpoint_if_the_engines_are_the_same() {
     let other_pages = &HYBRIDLOG.replace("page=64KiB", "page=128KiB");
     for (from, to, syncs) in [

@@ -10,6 +10,10 @@ use super::{Settings, rows};
 
 /// The engine gets one part in so many.
 const ENGINE_PARTS: u64 = 2;
+/// What the program needs at any budget, for its threads and the buffers of its jobs.
+const PROGRAM_BYTES: u64 = 48 << 20;
+/// Files that were written with any default sizes open with this much memory.
+const ADOPTING_BYTES_MIN: u64 = 32 << 20;
 /// A tool may run beside a server, within the same limit.
 const TOOL_PARTS: u64 = 16;
 
@@ -39,8 +43,9 @@ impl Settings {
     /// Gives each parameter its share, and warns if the sizes that were given do not fit.
     pub(crate) fn divide_budget(&self, host: &Host) -> Result<()> {
         let Some(budget) = self.budget_bytes() else { return Ok(()) };
-        let mut needed = ferrokit_engines::memory_of(&self.engine_to_open(host)?)?.unwrap_or(0);
-        let mut sizes = vec!["the engine's memory"];
+        let engine_bytes = ferrokit_engines::memory_of(&self.engine_to_open(host)?)?.unwrap_or(0);
+        let mut needed = engine_bytes.saturating_add(PROGRAM_BYTES);
+        let mut sizes = vec!["the program", "the engine's memory"];
         for row in rows() {
             let Some(value) = (row.value)(self).as_share_of_budget() else { continue };
             if value.is_given() {
@@ -62,7 +67,15 @@ impl Settings {
     /// # Errors
     /// `InvalidArgument` for an invalid URL.
     pub fn engine_to_open(&self, host: &Host) -> Result<EngineUrl> {
-        self.engine_with_part(host, ENGINE_PARTS)
+        self.engine_with_part(host, ENGINE_PARTS, 0)
+    }
+
+    /// The URL of the engine for files that are yet to come from another server, or from an archive.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for an invalid URL.
+    pub fn engine_to_adopt(&self, host: &Host) -> Result<EngineUrl> {
+        self.engine_with_part(host, ENGINE_PARTS, ADOPTING_BYTES_MIN)
     }
 
     /// The URL of the engine for a tool that reads the store once.
@@ -70,13 +83,14 @@ impl Settings {
     /// # Errors
     /// `InvalidArgument` for an invalid URL.
     pub fn engine_to_read(&self, host: &Host) -> Result<EngineUrl> {
-        self.engine_with_part(host, TOOL_PARTS)
+        self.engine_with_part(host, TOOL_PARTS, 0)
     }
 
-    fn engine_with_part(&self, host: &Host, parts: u64) -> Result<EngineUrl> {
+    fn engine_with_part(&self, host: &Host, parts: u64, least_bytes: u64) -> Result<EngineUrl> {
         let url = ferrokit_engines::parse_url(host, &self.engine_url())?;
         let Some(budget) = self.budget_bytes() else { return Ok(url) };
-        let url = ferrokit_engines::with_default_memory(host, url, budget / parts)?;
+        let bytes = (budget / parts).min(budget.saturating_sub(PROGRAM_BYTES));
+        let url = ferrokit_engines::with_default_memory(host, url, bytes.max(least_bytes))?;
         ferrokit_engines::with_page_cache_within(url, budget)
     }
 
