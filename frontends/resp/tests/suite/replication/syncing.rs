@@ -61,7 +61,7 @@ fn a_replica_with_a_small_budget_opens_a_checkpoint_with_large_pages() {
     write(&mut primary.client(), &Dice::new(8), 50);
     let address = format!("127.0.0.1 {}", primary.port());
     let parameters = [("dir", there), ("replicaof", &address), ("memory-budget", "64mb")];
-    let mut replica = Node::with(&format!("hybridlog:{there}/data"), &parameters);
+    let replica = Node::with(&format!("hybridlog:{there}/data"), &parameters);
     replica.expect_same_as(&primary);
     assert_eq!(primary.syncs(), [1, 1]);
 }
