@@ -3,6 +3,7 @@
 
 use ferrokit_engine::{Change, ChangeBatch, ChangeFeed, ChangePosition, Durability};
 
+use super::expiries::remove_due;
 use super::prelude::*;
 
 group! { changes, __suite_changes:
@@ -94,9 +95,13 @@ fn drain(world: &World, feed: &mut dyn ChangeFeed, replica: &mut Replica, budget
     }
 }
 
-/// Reads the feed until it has reported this many expiries. A job collects expired entries. Where
-/// jobs run on threads, further writes give the job time.
+/// Reads the feed until it has reported this many expiries. A read may leave an expired entry in
+/// place, as when the log is full. Then a frontend removes it, or a job does. Where jobs run on
+/// threads, further writes give the job time.
 fn drain_expiries(world: &World, feed: &mut dyn ChangeFeed, replica: &mut Replica, count: usize) {
+    if world.engine().as_expiries().is_some() {
+        remove_due(world);
+    }
     for round in 0..2000_u32 {
         world.put(b"tick", &round.to_le_bytes());
         world.settle();

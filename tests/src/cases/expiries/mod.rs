@@ -93,7 +93,7 @@ fn is_due(world: &World) -> bool {
 }
 
 /// Removes what is due, as a frontend does. Returns the number of calls that left work.
-fn remove_due(world: &World) -> usize {
+pub(super) fn remove_due(world: &World) -> usize {
     let is_done = || !is_due(world) || !world.wait(expiries(world).remove_due(16)).unwrap();
     (0..100_000).find(|_| is_done()).expect("the removal does not end")
 }
