@@ -92,7 +92,7 @@ impl FullCompaction {
         &mut self,
         disk: DiskStore<'_>,
         checkpointer: &Checkpointer,
-        migration: &mut Migration,
+        migration: &Migration,
         obstacle: Obstacle<'_>,
     ) -> Progress {
         let tiers = disk.tiers;

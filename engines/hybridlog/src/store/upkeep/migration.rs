@@ -98,7 +98,8 @@ struct Packed {
 /// The backoff after a failure.
 #[derive(Default)]
 struct Pause {
-    until: Duration,
+    /// `None` once a request may have been repeated.
+    until: Option<Duration>,
     failures: u32,
     sleep: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
@@ -140,10 +141,10 @@ impl Migration {
     }
 
     /// Whether all obsolete and orphaned objects are gone. If not, the job is going to be woken.
-    pub(super) fn has_deleted_all(&mut self, tiers: &Tiers) -> Result<bool> {
+    pub(super) fn has_deleted_all(&self, tiers: &Tiers) -> Result<bool> {
         let is_sweeping = matches!(self.moving, Moving::Unswept | Moving::Listing(_));
         if is_sweeping || !self.unneeded.is_empty() {
-            return self.check_tier(tiers).map(|()| false);
+            return self.check_tier().map(|()| false);
         }
         let has_readers = tiers.segments.has_obsolete_objects();
         if has_readers {
@@ -152,11 +153,12 @@ impl Migration {
         Ok(!has_readers)
     }
 
-    /// Fails while the task pauses after a failure.
-    pub(super) fn check_tier(&mut self, tiers: &Tiers) -> Result<()> {
-        match self.pause.is_on(tiers) {
-            true => Err(Error::new(ErrorKind::Io, "erase_cleared", "the object tier has failed")),
-            false => Ok(()),
+    /// Fails from a failure until the next attempt. It does not ask the clock: a pause that is over
+    /// at once would hide the failure, and leave no timer to wake the job.
+    pub(super) fn check_tier(&self) -> Result<()> {
+        match self.pause.until {
+            Some(_) => Err(Error::new(ErrorKind::Io, "compaction", "the object tier has failed")),
+            None => Ok(()),
         }
     }
 
@@ -400,7 +402,7 @@ impl Pause {
         let doubled = RETRY_FIRST * 2_u32.pow(self.failures.min(16));
         self.failures = self.failures.saturating_add(1);
         let pause = doubled.min(RETRY_LAST);
-        self.until = tiers.host.env.clock.monotonic() + pause;
+        self.until = Some(tiers.host.env.clock.monotonic() + pause);
         let mut sleep = tiers.host.env.timer.sleep(pause);
         // Polling the timer makes it wake the job. The next step checks the clock.
         let waker = tiers.job.waker();
@@ -410,9 +412,10 @@ impl Pause {
     }
 
     fn is_on(&mut self, tiers: &Tiers) -> bool {
-        if tiers.host.env.clock.monotonic() < self.until {
+        if self.until.is_some_and(|until| tiers.host.env.clock.monotonic() < until) {
             return true;
         }
+        self.until = None;
         self.sleep = None;
         false
     }

@@ -54,7 +54,7 @@ impl Rewrite {
         &mut self,
         disk: DiskStore<'_>,
         checkpointer: &Checkpointer,
-        migration: &mut Migration,
+        migration: &Migration,
         obstacle: Obstacle<'_>,
     ) -> Result<Progress> {
         let DiskStore { store, tiers, .. } = disk;
@@ -64,7 +64,7 @@ impl Rewrite {
         let begin = store.log.begin_page();
         if begin < self.end_page {
             if tiers.segments.is_in_objects(begin) {
-                migration.check_tier(tiers)?;
+                migration.check_tier()?;
             }
             return obstacle().map_or(Ok(Progress::Idle), Err);
         }
