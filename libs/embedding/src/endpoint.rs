@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use ureq::http::{HeaderMap, StatusCode, Uri};
+use ureq::http::{HeaderMap, HeaderName, StatusCode, Uri};
 use ureq::tls::{PemItem, RootCerts, TlsConfig};
 use ureq::{Agent, Proxy};
 
@@ -18,36 +18,56 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// A reply may have so many bytes for each text. That is enough for 16,384 dimensions.
 const REPLY_BYTES_PER_TEXT: u64 = 512 << 10;
 const QUOTED_CHARS_MAX: usize = 300;
-/// A longer `Retry-After` is taken for this.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
+/// OpenAI answers 429 with these words if one request exceeds the tokens of a whole minute.
+const TOO_LARGE: &str = "Request too large";
 
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     url: Uri,
     model: String,
     dimensions: Option<usize>,
+    /// Whether a request names its `encoding_format`. Some services refuse that field.
+    names_format: bool,
     key_file: Option<PathBuf>,
+    /// The header that has the bare key. Without one, the key is a bearer token.
+    key_header: Option<HeaderName>,
     ca_file: Option<PathBuf>,
 }
 
 impl Settings {
-    pub(crate) fn parse(base: &str, options: &mut Options<'_>) -> Result<Self, Error> {
+    pub(crate) fn parse(place: &str, options: &mut Options<'_>) -> Result<Self, Error> {
+        // A plain question mark begins the options of the declaration.
+        let place = place.replacen("%3F", "?", 1);
+        let (base, query) = place.split_at(place.find('?').unwrap_or(place.len()));
         let base = base.trim_end_matches('/').trim_end_matches("/embeddings");
         let is_usable = |url: &Uri| {
             let has_host = url.host().is_some_and(|host| !host.is_empty());
             has_host && matches!(url.scheme_str(), Some("http" | "https"))
         };
-        let url = format!("{base}/embeddings").parse().ok().filter(is_usable);
+        let url = format!("{base}/embeddings{query}").parse().ok().filter(is_usable);
         let url = url.ok_or_else(|| Error::lasting("the URL must be like https://HOST/v1"))?;
         // CONFIG GET shows the declaration.
         if url.authority().is_some_and(|it| it.as_str().contains('@')) {
             return Err(Error::lasting("put the key into a key_file, and not into the URL"));
         }
+        let names_format = match options.text("encoding_format").as_deref() {
+            None | Some("float") => true,
+            Some("none") => false,
+            Some(_) => return Err(Error::lasting("encoding_format must be float or none")),
+        };
+        let key_header = options.text("key_header").map(HeaderName::try_from).transpose();
+        let key_header = key_header.map_err(|_| Error::lasting("key_header must name a header"))?;
+        let key_file = options.path("key_file")?;
+        if key_header.is_some() && key_file.is_none() {
+            return Err(Error::lasting("key_header needs a key_file"));
+        }
         Ok(Self {
             url,
             model: options.text("model").ok_or_else(|| Error::lasting("model= is missing"))?,
             dimensions: options.number("dimensions", 1..=1 << 16)?,
-            key_file: options.path("key_file")?,
+            names_format,
+            key_file,
+            key_header,
             ca_file: options.path("ca_file")?,
         })
     }
@@ -101,15 +121,21 @@ impl Model for Endpoint {
     }
 
     fn embed(&self, texts: &[&str]) -> Result<Vec<Vec<f32>>, Error> {
-        let Settings { url, model, dimensions, .. } = &self.settings;
-        let mut body = json!({ "model": model, "input": texts, "encoding_format": "float" });
+        let Settings { url, model, dimensions, names_format, key_header, .. } = &self.settings;
+        let mut body = json!({ "model": model, "input": texts });
+        if *names_format {
+            body["encoding_format"] = json!("float");
+        }
         if let Some(dimensions) = dimensions {
             body["dimensions"] = json!(dimensions);
         }
         let key = self.key()?;
         let mut request = self.agent.post(url).content_type("application/json");
         if let Some(key) = &key {
-            request = request.header("Authorization", format!("Bearer {key}"));
+            request = match key_header {
+                Some(name) => request.header(name, key),
+                None => request.header("Authorization", format!("Bearer {key}")),
+            };
         }
         let unanswered = |error| Error::new(ErrorKind::Passing, format!("no answer: {error}"));
         let (head, mut body) = request.send(body.to_string()).map_err(unanswered)?.into_parts();
@@ -139,7 +165,7 @@ fn vectors_in(reply: &[u8], count: usize) -> Option<Vec<Vec<f32>>> {
 fn refusal(status: StatusCode, headers: &HeaderMap, body: &[u8], key: Option<&str>) -> Error {
     let reply: Value = serde_json::from_slice(body).unwrap_or_default();
     let error = &reply["error"];
-    let retry_after = retry_after(headers);
+    let retry_after = ferrokit_http::retry_after(headers);
     let kind = match status.as_u16() {
         429 if error["code"] == "insufficient_quota" => ErrorKind::Lasting,
         // llama.cpp answers a long text with 500, and a proxy tells of a crashed model with 502.
@@ -157,14 +183,12 @@ fn refusal(status: StatusCode, headers: &HeaderMap, body: &[u8], key: Option<&st
     let quoted: String = printable.take(QUOTED_CHARS_MAX).collect();
     let mut error = Error::new(kind, format!("HTTP {}: {quoted}", status.as_u16()));
     error.retry_after = retry_after;
+    error.is_throttled = match status.as_u16() {
+        429 => kind == ErrorKind::Passing && !said.starts_with(TOO_LARGE),
+        503 => retry_after.is_some(),
+        _ => false,
+    };
     error
-}
-
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let number = |name: &str| headers.get(name)?.to_str().ok()?.parse::<f64>().ok();
-    let seconds =
-        number("retry-after-ms").map(|it| it / 1000.0).or_else(|| number("retry-after"))?;
-    Duration::try_from_secs_f64(seconds).ok().map(|time| time.min(RETRY_AFTER_MAX))
 }
 
 fn read_file(path: &Path) -> Result<Vec<u8>, Error> {

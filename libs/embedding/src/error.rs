@@ -11,6 +11,8 @@ pub struct Error {
     pub kind: ErrorKind,
     /// How long the endpoint wants to be left alone.
     pub retry_after: Option<Duration>,
+    /// The endpoint works, and only asks for fewer requests. Fewer texts would not help.
+    pub is_throttled: bool,
     message: String,
 }
 
@@ -32,7 +34,7 @@ pub enum ErrorKind {
 impl Error {
     /// An error with a message for users.
     pub fn new(kind: ErrorKind, message: impl Display) -> Self {
-        Self { kind, retry_after: None, message: message.to_string() }
+        Self { kind, retry_after: None, is_throttled: false, message: message.to_string() }
     }
 
     pub(crate) fn lasting(message: impl Display) -> Self {

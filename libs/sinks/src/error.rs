@@ -20,16 +20,22 @@ pub struct Error {
     pub kind: ErrorKind,
     /// The pause that the destination has asked for.
     pub retry_after: Option<Duration>,
+    /// The destination works, and only asks for fewer requests. A smaller batch would not help.
+    pub is_throttled: bool,
     text: String,
 }
 
 impl Error {
     pub(crate) fn new(kind: ErrorKind, text: impl Into<String>) -> Self {
-        Self { kind, retry_after: None, text: text.into() }
+        Self { kind, retry_after: None, is_throttled: false, text: text.into() }
     }
 
     pub(crate) fn unavailable(text: impl Into<String>) -> Self {
         Self::new(ErrorKind::Unavailable, text)
+    }
+
+    pub(crate) fn throttled(text: impl Into<String>) -> Self {
+        Self { is_throttled: true, ..Self::unavailable(text) }
     }
 }
 

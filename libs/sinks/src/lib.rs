@@ -11,8 +11,6 @@ mod files;
 #[cfg(feature = "kafka")]
 mod kafka;
 mod message;
-#[cfg(feature = "kafka")]
-mod partitioner;
 mod webhook;
 
 use async_trait::async_trait;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use ring::{digest, hmac};
-use ureq::http::header::{CONTENT_TYPE, RETRY_AFTER};
+use ureq::http::header::CONTENT_TYPE;
 use ureq::http::{HeaderMap, HeaderName, HeaderValue, Request, Uri};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Proxy};
@@ -19,8 +19,6 @@ use crate::{Batch, Error, ErrorKind, Sink};
 
 /// A connection is used again only if the body of its answer is no longer.
 const ANSWER_BYTES_MAX: u64 = 64 << 10;
-/// A longer `Retry-After` is taken for this.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
@@ -117,19 +115,17 @@ fn post(agent: &Agent, request: Request<Vec<u8>>) -> Result<(), Error> {
     let (head, body) = answer.into_parts();
     // The status is the verdict. The body may quote a secret, so no error shows it.
     _ = io::copy(&mut body.into_reader().take(ANSWER_BYTES_MAX), &mut io::sink());
-    let kind = match head.status.as_u16() {
+    let text = format!("HTTP {}", head.status);
+    let retry_after = ferrokit_http::retry_after(&head.headers);
+    let mut error = match head.status.as_u16() {
         200..300 => return Ok(()),
-        400 | 413 | 422 => ErrorKind::Rejected,
-        _ => ErrorKind::Unavailable,
+        429 => Error::throttled(text),
+        503 if retry_after.is_some() => Error::throttled(text),
+        400 | 413 | 422 => Error::new(ErrorKind::Rejected, text),
+        _ => Error::unavailable(text),
     };
-    let mut error = Error::new(kind, format!("HTTP {}", head.status));
-    error.retry_after = retry_after(&head.headers);
+    error.retry_after = retry_after;
     Err(error)
-}
-
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let seconds = headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
-    Some(Duration::from_secs(seconds).min(RETRY_AFTER_MAX))
 }
 
 fn read_roots(path: &Path) -> Result<RootCerts, Error> {

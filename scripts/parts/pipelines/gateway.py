@@ -1,4 +1,4 @@
-"""TLS and SASL in front of a broker of the mock cluster, which has neither."""
+"""TLS, SASL and a quota in front of a broker of the mock cluster, which has none of them."""
 
 import base64
 import contextlib
@@ -12,12 +12,13 @@ import struct
 import threading
 from collections.abc import Generator
 
+PRODUCE = 0
 SASL_HANDSHAKE = 17
 API_VERSIONS = 18
 SASL_AUTHENTICATE = 36
 SASL_AUTHENTICATION_FAILED = 58
 # The lowest and the highest version of Produce, Metadata and those three.
-VERSIONS = {0: (3, 7), 3: (0, 4), SASL_HANDSHAKE: (1, 1), API_VERSIONS: (0, 3), SASL_AUTHENTICATE: (1, 1)}
+VERSIONS = {PRODUCE: (3, 7), 3: (0, 4), SASL_HANDSHAKE: (1, 1), API_VERSIONS: (0, 3), SASL_AUTHENTICATE: (1, 1)}
 USER = b"ferrokit"
 PASSWORD = b"a secret"
 ITERATIONS = 4096
@@ -63,6 +64,8 @@ class Gateway(socketserver.ThreadingTCPServer):
     def __init__(self, tls: ssl.SSLContext, broker: str) -> None:
         super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
         self.tls = tls
+        self.throttle_ms = 0
+        self.produce_requests = 0
         self.broker_port = int(broker.rpartition(":")[2])
         self.port: int = self.socket.getsockname()[1]
         threading.Thread(target=self.serve_forever, daemon=True).start()
@@ -76,8 +79,13 @@ class Gateway(socketserver.ThreadingTCPServer):
             with socket.create_connection(("127.0.0.1", self.broker_port)) as broker:
                 responses = broker.makefile("rb")
                 while True:
-                    broker.sendall(framed(read_frame(requests)))
-                    client.sendall(framed(read_frame(responses)))
+                    asked = read_frame(requests)
+                    broker.sendall(framed(asked))
+                    response = read_frame(responses)
+                    if int.from_bytes(asked[:2]) == PRODUCE:
+                        self.produce_requests += 1
+                        response = response[:-4] + self.throttle_ms.to_bytes(4)
+                    client.sendall(framed(response))
 
     @staticmethod
     def log_in(client: socket.socket, requests: io.BufferedIOBase) -> bool:

@@ -103,4 +103,16 @@ def check_security(bench: Bench) -> None:
         for name in mechanisms:
             await_info(server, name, "delivered", "1")
         expect(info(server, "stranger")["delivered"] == "0", "a broker of another authority has got a message")
-    passed("Kafka by TLS with a client's certificate, with each mechanism of SASL, and with a new password")
+        passed("Kafka by TLS with a client's certificate, with each mechanism of SASL, and with a new password")
+
+        for name in mechanisms[1:]:
+            server.ask("PIPELINE.DROP", name)
+        gateway.throttle_ms = 500
+        start = time.monotonic()
+        for delivered in range(2, 5):
+            server.ask("XADD", "in", "*", "field", "value")
+            await_info(server, "plain", "delivered", str(delivered))
+        expect(time.monotonic() - start >= 1, "the pipeline has not paused")
+        requests = gateway.produce_requests
+        expect(requests == len(mechanisms) + 3, f"the broker has got {requests} requests")
+        passed("a broker that throttles gets a pause, and no record again")

@@ -66,10 +66,9 @@ impl Patient {
             }
             // Honour `Retry-After`, but wait at least a random 50 to 100 % of the backoff. The
             // jitter keeps clients from retrying together.
-            let asked = response.headers().get("retry-after").and_then(|value| value.to_str().ok());
-            let asked = asked.and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
+            let asked = ferrokit_http::retry_after(response.headers());
             let drawn = wait / 2 + wait.mul_f64((self.random.next_u64() % 1000) as f64 / 2000.0);
-            let pause = asked.unwrap_or_default().min(LONGEST_WAIT).max(drawn);
+            let pause = asked.unwrap_or_default().min(PATIENCE - waited).max(drawn);
             tracing::warn!(status, ?pause, "the object store asks for fewer requests");
             tokio::time::sleep(pause).await;
             waited += pause;

@@ -20,6 +20,9 @@ use crate::index::{Index, Retry, Setback, unembedded_text};
 use crate::refusals::{self, shown};
 use crate::schema::{Embedded, Schema, Source, fingerprint_of};
 
+/// An endpoint that throttles so many calls in a row may never take a batch of their size.
+const THROTTLED_CALLS_MAX: u32 = 8;
+
 /// How often the job looks after running batches. New documents gather for as long.
 const POLL_TIME: Duration = Duration::from_millis(5);
 /// How often it looks at a backlog that the other job may be filling.
@@ -81,11 +84,12 @@ struct Batch {
 struct Failure {
     refusal: Refusal,
     retry_after: Option<Duration>,
+    is_throttled: bool,
 }
 
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
-        Self { refusal, retry_after: None }
+        Self { refusal, retry_after: None, is_throttled: false }
     }
 }
 
@@ -105,7 +109,7 @@ impl Field<'_> {
         if now < state.retry_at {
             return Some(state.retry_at - now);
         }
-        let Failure { refusal, retry_after } = match self.step(state).await {
+        let Failure { refusal, retry_after, .. } = match self.step(state).await {
             Ok(next_turn) => return next_turn,
             Err(failure) => failure,
         };
@@ -130,7 +134,9 @@ impl Field<'_> {
                     self.store_batch(&mut db, batch, vectors, &mut state.postponement).await?;
                 }
                 Err(failure) => {
-                    state.texts_max = Some(batch.documents.len().div_ceil(2));
+                    if !failure.is_throttled || state.failures >= THROTTLED_CALLS_MAX {
+                        state.texts_max = Some(batch.documents.len().div_ceil(2));
+                    }
                     state.batch = None;
                     return Err(failure);
                 }
@@ -195,7 +201,7 @@ impl Field<'_> {
     fn usable<'v>(&self, outcome: &'v Result<Vectors, Error>) -> Result<&'v Vectors, Failure> {
         let vectors = outcome.as_ref().map_err(|error| {
             let refusal = refusals::not_embedded(shown(&self.embedded.embedding.model), error);
-            Failure { refusal, retry_after: error.retry_after }
+            Failure { refusal, retry_after: error.retry_after, is_throttled: error.is_throttled }
         })?;
         let wanted = self.embedded.dimensions;
         match vectors.iter().flatten().find(|vector| vector.len() != wanted) {

@@ -72,6 +72,10 @@ impl<'c> Courier<'c> {
             Ok(Ending::Committed) => self.note_success(&step),
             // If the definition has changed, the supervisor ends this courier meanwhile.
             Ok(_) => assignment.stop.cancels(sleep(GATE_PERIOD)).await?,
+            Err(failure) if self.retries.tolerates(&failure) => {
+                assignment.status.throttled.add(1);
+                self.pause(&failure).await?;
+            }
             Err(failure) if self.retries.narrow_down(&step, &failure) => {
                 assignment.status.retries.add(1);
             }
@@ -84,6 +88,11 @@ impl<'c> Courier<'c> {
         let assignment = self.assignment;
         assignment.status.retries.add(1);
         assignment.report(Some(&failure.text));
+        self.pause(failure).await
+    }
+
+    async fn pause(&mut self, failure: &Failure) -> Option<()> {
+        let assignment = self.assignment;
         let random = assignment.services.host.env.random.next_u64();
         assignment.stop.cancels(sleep(self.retries.next_pause(failure, random))).await
     }

@@ -9,6 +9,8 @@ use super::step::Step;
 use crate::pipelines::definition::Definition;
 
 const FIRST_PAUSE_MS: u64 = 100;
+/// A sink that throttles for so long may never take a batch of this size.
+const THROTTLED_TIME_MAX: Duration = Duration::from_secs(300);
 /// An error of a function may be as long as an entry.
 const TEXT_CHARS_MAX: usize = 500;
 
@@ -26,6 +28,8 @@ pub(super) enum Blame {
     Entries,
     /// The sink has failed, and has not said that the entries are the cause.
     Sink,
+    /// The sink works, and asks for fewer requests.
+    Pace,
     Other,
 }
 
@@ -52,6 +56,7 @@ impl From<Refusal> for Failure {
 impl From<ferrokit_sinks::Error> for Failure {
     fn from(error: ferrokit_sinks::Error) -> Self {
         let blame = match error.kind {
+            _ if error.is_throttled => Blame::Pace,
             ferrokit_sinks::ErrorKind::Rejected => Blame::Entries,
             ferrokit_sinks::ErrorKind::Unavailable => Blame::Sink,
         };
@@ -66,6 +71,8 @@ pub(super) struct Retries<'r> {
     pub(super) batch_entries: usize,
     /// The pauses since the last success.
     pauses: u32,
+    /// How long the sink has throttled batches of this size.
+    throttled_time: Duration,
     /// An entry that has failed in a batch of its own, and how often.
     suspect: Option<(StreamId, u64)>,
     /// An entry that has failed for good, and why.
@@ -75,7 +82,20 @@ pub(super) struct Retries<'r> {
 impl<'r> Retries<'r> {
     pub(super) fn new(definition: &'r Definition) -> Self {
         let batch_entries = definition.batch_entries as usize;
-        Self { definition, batch_entries, pauses: 0, suspect: None, condemned: None }
+        let throttled_time = Duration::ZERO;
+        Self {
+            definition,
+            batch_entries,
+            pauses: 0,
+            throttled_time,
+            suspect: None,
+            condemned: None,
+        }
+    }
+
+    /// Whether the same batch should simply wait for its turn.
+    pub(super) fn tolerates(&self, failure: &Failure) -> bool {
+        failure.blame == Blame::Pace && self.throttled_time < THROTTLED_TIME_MAX
     }
 
     pub(super) fn note_success(&mut self) {
@@ -86,13 +106,13 @@ impl<'r> Retries<'r> {
     /// Notes that a step has failed. Returns whether the next attempt should follow at once, because
     /// it will be another one.
     pub(super) fn narrow_down(&mut self, step: &Step, failure: &Failure) -> bool {
+        self.throttled_time = Duration::ZERO;
         if step.originals.len() > 1 {
             self.batch_entries = step.originals.len() / 2;
             return failure.blame == Blame::Entries;
         }
-        let Some(entry) = step.results.first().filter(|_| failure.blame != Blame::Other) else {
-            return false;
-        };
+        let may_be_cause = matches!(failure.blame, Blame::Entries | Blame::Sink);
+        let Some(entry) = step.results.first().filter(|_| may_be_cause) else { return false };
         let earlier = self.suspect.filter(|(id, _)| *id == entry.id).map_or(0, |(_, count)| count);
         let count = earlier + 1;
         self.suspect = Some((entry.id, count));
@@ -110,7 +130,11 @@ impl<'r> Retries<'r> {
         let longest_ms = (FIRST_PAUSE_MS << self.pauses.min(20)).min(self.definition.backoff_ms);
         self.pauses = self.pauses.saturating_add(1);
         let pause = Duration::from_millis(longest_ms - random % (longest_ms / 2 + 1));
-        pause.max(failure.retry_after.unwrap_or_default())
+        let pause = pause.max(failure.retry_after.unwrap_or_default());
+        if failure.blame == Blame::Pace {
+            self.throttled_time += pause;
+        }
+        pause
     }
 }
 
@@ -132,5 +156,20 @@ mod tests {
         assert_eq!(retries.next_pause(&failure, 0).as_millis(), 100);
         let busy = Failure { retry_after: Some(Duration::from_secs(7)), ..failure };
         assert_eq!(retries.next_pause(&busy, 0).as_secs(), 7);
+    }
+
+    #[test]
+    fn throttling_is_a_failure_only_if_it_never_ends() {
+        let definition = Definition::new("p".into(), Vec::new(), Destination::Sink("s".into()));
+        let mut retries = Retries::new(&definition);
+        let retry_after = Some(THROTTLED_TIME_MAX / 2);
+        let throttled = Failure { retry_after, ..Failure::new(Blame::Pace, "") };
+        for _ in 0..2 {
+            assert!(retries.tolerates(&throttled));
+            retries.next_pause(&throttled, 0);
+        }
+        assert!(!retries.tolerates(&throttled));
+        retries.note_success();
+        assert!(retries.tolerates(&throttled));
     }
 }

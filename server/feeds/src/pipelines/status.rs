@@ -14,6 +14,7 @@ pub(crate) struct Status {
     pub(crate) filtered: Counter,
     pub(crate) failed: Counter,
     pub(crate) retries: Counter,
+    pub(crate) throttled: Counter,
     pub(crate) gaps: Counter,
     pub(crate) lost: Counter,
     /// These two are measured several times a second.
@@ -27,13 +28,14 @@ pub(crate) const FIGURES: Figures<Status> =
     Figures { label: "pipeline", gauges: &GAUGES, counters: &COUNTERS };
 
 /// The figures that only grow.
-pub(crate) const COUNTERS: [Figure<Status>; 6] = [
+pub(crate) const COUNTERS: [Figure<Status>; 7] = [
     ("delivered", "Entries that the destination has taken", |it| it.delivered.get()),
     ("filtered", "Entries that the function has dropped", |it| it.filtered.get()),
     ("failed", "Entries that went to the dead letters", |it| it.failed.get()),
     ("retries", "Attempts that have failed", |it| it.retries.get()),
     ("gaps", "Gaps in the source that were passed", |it| it.gaps.get()),
     ("lost", "Entries that were missing in those gaps", |it| it.lost.get()),
+    ("throttled", "Attempts that the sink has put off", |it| it.throttled.get()),
 ];
 
 const GAUGES: [Figure<Status>; 3] = [

@@ -74,6 +74,8 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
     state.requests.push(Request { target, headers, messages, status });
     drop(state);
     let rest = "location: /elsewhere\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
-    let advice = if status == 429 { "retry-after: 1\r\n" } else { "" };
+    let second =
+        "date: Mon, 04 Jan 2021 12:00:00 GMT\r\nretry-after: Mon, 04 Jan 2021 12:00:01 GMT\r\n";
+    let advice = if status == 429 { second } else { "" };
     stream.write_all(format!("HTTP/1.1 {status} -\r\n{advice}{rest}").as_bytes()).ok()
 }

@@ -49,13 +49,29 @@ fn a_failed_batch_is_sent_again_with_the_current_credentials() {
     });
     assert!(time.as_secs() >= 1, "the answer 429 has asked for a second");
     assert_eq!(receiver.accepted(), Vec::from_iter((1..=9).map(|it| it.to_string())));
-    assert_eq!([property(client, "retries"), property(client, "state")], ["4", "running"]);
+    assert_eq!([property(client, "retries"), property(client, "state")], ["3", "running"]);
     let requests = &receiver.state().requests;
     let sizes: Vec<_> = requests.iter().map(|request| request.messages.len()).collect();
     assert_eq!(sizes, [4, 2, 1, 1, 1, 2, 4, 2]);
     assert!(requests.iter().all(|request| request.target == "/events"));
     assert_eq!(requests[0].messages[0], requests[4].messages[0]);
     assert_eq!(requests[0].headers["authorization"], "Bearer new");
+}
+
+#[test]
+fn a_throttled_batch_keeps_its_size_and_uses_up_no_attempt() {
+    let receiver = Receiver::start();
+    let server = server_for(&receiver, "");
+    receiver.state().statuses.extend([429, 200, 429]);
+    let client = &mut server.client();
+    add(client, "in", 1..=5);
+    order(client, "PIPELINE.CREATE p FROM in TO SINK hook BATCH 4 ATTEMPTS 1 DEADLETTER dead");
+    await_property(client, "throttled", "1");
+    assert_eq!(property(client, "state"), "running");
+    await_property(client, "delivered", "5");
+    assert_eq!([property(client, "retries"), property(client, "throttled")], ["0", "2"]);
+    let sizes: Vec<_> = receiver.state().requests.iter().map(|it| it.messages.len()).collect();
+    assert_eq!(sizes, [4, 4, 1, 1]);
 }
 
 #[test]

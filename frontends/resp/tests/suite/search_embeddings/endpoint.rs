@@ -15,6 +15,8 @@ pub(crate) struct State {
     /// The texts of each request.
     pub(crate) requests: Vec<Vec<String>>,
     pub(crate) authorization: String,
+    /// The lines before the body of the last request, and that body.
+    pub(crate) last: (Vec<String>, Value),
     /// The status, the headers and the body of the next answers.
     pub(crate) answers: VecDeque<(u16, &'static str, &'static str)>,
     pub(crate) is_stalled: bool,
@@ -64,13 +66,14 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
     let mut input = BufReader::new(stream);
     let lines = input.by_ref().lines().map_while(Result::ok);
     let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
-    assert_eq!(head.first()?, "POST /v1/embeddings HTTP/1.1");
+    assert_eq!(head.first()?.split([' ', '?']).nth(1)?, "/v1/embeddings");
     let header = |name| head.iter().find_map(|line| line.strip_prefix(name));
     let body = input.take(header("content-length: ")?.parse().ok()?);
     let request: Value = serde_json::from_reader(body).ok()?;
     let texts: Vec<String> = serde_json::from_value(request["input"].clone()).ok()?;
     let mut known = state.lock().unwrap();
     known.authorization = header("authorization: ").unwrap_or_default().to_owned();
+    known.last = (head, request);
     known.requests.push(texts.clone());
     let answer = known.answers.pop_front();
     drop(known);

@@ -294,6 +294,40 @@ fn failures_are_shown_and_tried_again_when_the_endpoint_says() {
 }
 
 #[test]
+fn a_throttled_batch_keeps_its_size_unless_it_is_too_large() {
+    let endpoint = Endpoint::start();
+    let server = start(&endpoint, "");
+    let client = &mut server.client();
+    (1..=4).for_each(|number| _ = client.ask(&format!("HSET n:{number} text cat{number}")));
+    endpoint.state().answers.extend([(429, "", "Slow down"), (429, "", "Request too large")]);
+    create(client);
+    await_info(client, "texts_embedded 4");
+    assert_eq!(Vec::from_iter(endpoint.state().requests.iter().map(Vec::len)), [4, 4, 2, 2]);
+}
+
+#[test]
+fn an_endpoint_may_need_a_query_its_own_header_and_no_format() {
+    let endpoint = Endpoint::start();
+    let directory = Directory::new();
+    let key_file = format!("{}/key", directory.path());
+    std::fs::create_dir_all(directory.path()).unwrap();
+    std::fs::write(&key_file, "secret").unwrap();
+    let options = format!("model=m&encoding_format=none&key_header=api-key&key_file={key_file}");
+    let declaration = endpoint.declaration(&options).replace('?', "%3Fapi-version=1&a=b?");
+    let server =
+        TestServer::with("memory:", |it| _ = it.set("search-embedders", &declaration).unwrap());
+    let client = &mut server.client();
+    create(client);
+    client.ask("HSET n:1 text cat");
+    await_info(client, "texts_embedded 1");
+    let (head, body) = endpoint.state().last.clone();
+    assert_eq!(head[0], "POST /v1/embeddings?api-version=1&a=b HTTP/1.1");
+    assert!(head.contains(&"api-key: secret".to_owned()), "{head:?}");
+    assert_eq!(endpoint.state().authorization, "");
+    assert_eq!(body, serde_json::json!({ "model": "m", "input": ["cat"] }));
+}
+
+#[test]
 fn a_query_waits_without_holding_up_others_and_not_for_ever() {
     let endpoint = Endpoint::start();
     let server = start(&endpoint, "timeout_ms=2000");
