@@ -47,7 +47,7 @@ pub use concurrency::pace;
 pub use datatypes::{arrays, geo, hashes, lists, sets, sorted_sets, streams, strings};
 pub use extensions::{commit, types};
 pub use layout::{keyspaces, paged_strings, records, value};
-pub use listeners::{events, follow, waiters};
+pub use listeners::{backlog, events, follow, waiters};
 pub use maintenance::{eviction, expiry};
 pub use write_path::{optimistic, transaction};
 

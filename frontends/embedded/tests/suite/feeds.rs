@@ -12,6 +12,7 @@ on_every_engine!(
     each_kind_of_write_is_captured,
     a_transaction_that_does_not_commit_leaves_nothing,
     a_reader_resumes_and_notices_dropped_changes,
+    a_reader_gets_a_snapshot_that_exceeds_its_feed,
     a_table_is_captured_by_its_rows,
     a_full_feed_refuses_writes_until_it_is_released,
 );
@@ -146,6 +147,24 @@ fn a_reader_resumes_and_notices_dropped_changes(case: &Case) {
         feed.remove().await?;
         let gone = feed.changes(first).next().await.unwrap();
         assert_eq!(gone.unwrap_err().reason(), Some(Reason::NoSuchFeed));
+        Ok(())
+    });
+}
+
+fn a_reader_gets_a_snapshot_that_exceeds_its_feed(case: &Case) {
+    let kv = &case.kv;
+    case.run(async {
+        for number in 0..200 {
+            kv.set(format!("k{number}"), "v").await?;
+        }
+        let feed = kv.feed("feed");
+        feed.create(FeedOptions::default().keep(100, WhenFull::Drop), FeedStart::Snapshot).await?;
+        let mut changes = feed.changes(Position::START);
+        let mut keys = std::collections::BTreeSet::new();
+        while let Some(change) = changes.next().await.transpose()?.filter(|it| it.op == Op::Read) {
+            keys.insert(change.key);
+        }
+        assert_eq!(keys.len(), 200);
         Ok(())
     });
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{Client, TestServer, Value, on_each_engine, request, until};
+use crate::support::{Client, TestServer, Value, info_field, on_each_engine, request, until};
 
 pub(crate) type Entry = BTreeMap<String, String>;
 
@@ -100,7 +100,16 @@ fn only_consumers_and_the_commands_of_feeds_change_a_feed() {
     assert_eq!(lines(&mut client), ["c set"]);
     refuses(&mut client, "CDC.CREATE feed", "BUSYKEY a feed");
     refuses(&mut client, "CDC.CREATE set", "BUSYKEY a key");
-    for wrong in ["MAXLEN 0", "MAXLEN", "PREFIX", "ONFULL wait", "OTHER"] {
+    for wrong in [
+        "MAXLEN 0",
+        "MAXLEN",
+        "PREFIX",
+        "ONFULL wait",
+        "MAXBYTES x",
+        "MAXAGE -1",
+        "ACKED no",
+        "OTHER",
+    ] {
         refuses(&mut client, &format!("CDC.CREATE new {wrong}"), "ERR");
     }
     refuses(&mut client, "CDC.ALTER feed MAXLEN 5 BEFORE", "ERR syntax");
@@ -190,6 +199,48 @@ fn a_feed_leaves_most_of_maxmemory_to_the_keys() {
     }
     assert!(info(&mut client, "length") < 200);
     assert!(client.ask("DBSIZE").integer() > 50);
+}
+
+#[test]
+fn a_backlog_evicts_no_key_and_refuses_only_the_writes_of_its_own() {
+    let server = TestServer::on("hybridlog:{}?memory=16MiB&page=1MiB");
+    let mut client = server.client();
+    client.check("CONFIG SET maxmemory 4mb maxmemory-policy allkeys-lru", "+OK\r\n");
+    let value = "v".repeat(3000);
+    for number in 0..1200 {
+        client.check(&format!("SET session{number} {value}"), "+OK\r\n");
+    }
+    client.check("CDC.CREATE feed PREFIX k ONFULL REFUSE", "+OK\r\n");
+    let mut write = || client.ask(&format!("SET k {value}"));
+    let taken = (0..1000).take_while(|_| !matches!(write(), Value::Error(_))).count();
+    assert!((300..350).contains(&taken), "{taken} writes fill a quarter of maxmemory");
+    refuses(&mut client, "SET k v", "FEEDFULL");
+    client.check("SET other v", "+OK\r\n");
+    assert_eq!(info_field(&mut client, "evicted_keys"), "0");
+    let apart: i64 = info_field(&mut client, "mem_not_counted_for_evict").parse().unwrap();
+    assert!(apart >= info(&mut client, "bytes") && info(&mut client, "lag-bytes") > 900_000);
+
+    client.check("CDC.ALTER feed MAXBYTES 2mb MAXAGE 9000 ACKED DROP", "+OK\r\n");
+    client.check("SET k v", "+OK\r\n");
+    let limits = ["maxbytes", "maxage", "drops-acked"].map(|name| info(&mut client, name));
+    assert_eq!(limits, [2 << 20, 9000, 1]);
+    client.check("XGROUP CREATE feed group $", "+OK\r\n");
+    until("it drops what is acknowledged", || info(&mut client, "length") == 0);
+}
+
+#[test]
+fn what_a_group_never_acknowledges_counts_as_data() {
+    let server = TestServer::on("hybridlog:{}?memory=16MiB&page=1MiB");
+    let mut client = server.client();
+    client.check("CONFIG SET maxmemory 200kb", "+OK\r\n");
+    client.check("CDC.CREATE feed MAXLEN 500", "+OK\r\n");
+    client.check("XGROUP CREATE feed group 0", "+OK\r\n");
+    let write = format!("MSET{}", String::from_iter((0..200).map(|key| format!(" {key} v"))));
+    until("the data exceed maxmemory", || {
+        client.ask("XREADGROUP GROUP group one STREAMS feed >");
+        assert!(info(&mut client, "bytes") < 200_000);
+        matches!(client.ask(&write), Value::Error(text) if text.starts_with("OOM"))
+    });
 }
 
 #[test]

@@ -113,6 +113,9 @@ impl Collection<'_> {
         if store.is_too_long(key) {
             return Err(store.too_long(key));
         }
+        if self.kind == Type::Stream {
+            store.note_stream_write(self.db.keyspace, key);
+        }
         if let Some(overlay) = self.db.overlay.take() {
             self.add_to_overlay(overlay);
             self.db.overlay = Some(overlay);

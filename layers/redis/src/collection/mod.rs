@@ -257,6 +257,11 @@ impl<'c> Collection<'c> {
         self.draft.head.bytes.len() + self.draft.header.paged_bytes()
     }
 
+    /// The pages of its trees, in use or free.
+    pub(crate) fn node_count(&self) -> u64 {
+        self.draft.header.nodes.into()
+    }
+
     /// Makes the commit remove the key. Nothing but the commit may follow.
     pub(crate) fn clear(&mut self) {
         self.draft.description.is_cleared = true;

@@ -3,30 +3,29 @@
 use std::ops::ControlFlow;
 
 use ferrokit_engine::KeyspaceId;
-use ferrokit_primitives::sort;
 use ferrokit_protocol::refusal::{Refusal, Result};
 use ferrokit_protocol::score::push_score;
 
-use crate::collection::sections::{FIELDS, MEMBERS};
+use super::elements::{self, Order};
+use crate::collection::sections::FIELDS;
 use crate::collection::{Collection, Deque, End, Peeked, StepSink, scored};
 use crate::concurrency::Boxed;
 use crate::datatypes::arrays::{self, INDEX_MAX, Indexes};
-use crate::datatypes::{hashes, streams};
+use crate::datatypes::streams;
 use crate::db::Db;
 use crate::db::described::{KeyState, push_removal};
 use crate::extensions::types::{self, LinkSteps};
-use crate::layout::changes::{Item, Op, STEP_ELEMENTS_MAX, Steps, Subject, push_string, text_of};
+use crate::layout::changes::{Item, Op, STEP_ELEMENTS_MAX, Steps, Subject, push_string};
 use crate::layout::element::Element;
-use crate::layout::feeds::Feed;
 use crate::layout::kind::Kind;
 use crate::layout::type_name::{KeyType, TypeName};
 use crate::layout::value::Type;
 use crate::listeners::events::ClientId;
+use crate::listeners::feed_counters::Amount;
+use crate::listeners::readers::OpenFeed;
 use crate::store::Store;
 use crate::write_path::{Lookups, Overlay, Record, Source, Tally, WholeKey, WholeReason};
 
-/// The elements that are read between two looks at the length of the record.
-const READ_AT_ONCE: usize = 256;
 /// A collection with more bytes is not shown as an old value.
 const OLD_BYTES_MAX: usize = 256 << 10;
 
@@ -65,8 +64,8 @@ impl Lookups for StoreLookups {
         })
     }
 
-    fn room<'a>(&self, store: &'a Store, feed: &'a Feed) -> Boxed<'a, i64> {
-        Box::pin(store.room_of(feed))
+    fn room<'a>(&self, store: &'a Store, open: &'a OpenFeed) -> Boxed<'a, Amount> {
+        Box::pin(store.room_of(open))
     }
 }
 
@@ -129,7 +128,7 @@ async fn record_whole(
 }
 
 /// Such a key must not keep a snapshot from all the others.
-fn is_unreadable(refusal: &Refusal) -> bool {
+pub(super) fn is_unreadable(refusal: &Refusal) -> bool {
     refusal.is_damage() || !refusal.may_have_written() && !is_lack_of_space(refusal)
 }
 
@@ -191,15 +190,10 @@ impl Builder<'_, '_> {
                 Ok(())
             }
             Some(Peeked::Collection(mut collection)) => match collection.kind() {
-                Kind::Builtin(Type::Hash) => self.add_hash(&mut collection).await,
-                Kind::Builtin(Type::Set) => self.add_set(&mut collection).await,
-                Kind::Builtin(Type::SortedSet) => self.add_sorted_set(&mut collection).await,
-                Kind::Builtin(Type::List) => self.add_list(&mut collection).await,
-                Kind::Array => self.add_array(&mut collection).await,
                 Kind::Builtin(Type::Stream) => {
                     Box::pin(streams::whole::list_steps(&mut collection, self)).await
                 }
-                Kind::Builtin(Type::String) | Kind::Module(_) => Err(Refusal::WRONG_TYPE),
+                _ => self.add_elements(&mut collection).await,
             },
         }
     }
@@ -231,92 +225,13 @@ impl Builder<'_, '_> {
         }
     }
 
-    async fn add_hash(&mut self, hash: &mut Collection<'_>) -> Result<()> {
-        let mut cursor = 0;
-        loop {
-            let mut expiring = Vec::new();
-            let mut add = |field: &[u8], value: &[u8], expire_at: Option<_>| {
-                self.steps.add("hset", &[], &[Item::Put(field, value)]);
-                expiring.extend(expire_at.map(|at| (at, field.to_vec())));
-            };
-            let now = hash.now();
-            cursor =
-                hashes::scan_live(hash, now, cursor, READ_AT_ONCE, &|_| true, &mut add).await?;
-            sort::ascending(&mut expiring);
-            for (at, field) in expiring {
-                self.steps.add(
-                    "hpexpireat",
-                    &[Item::Argument(&text_of(at))],
-                    &[Item::Field(&field)],
-                );
-            }
-            self.flush().await?;
-            if cursor == 0 {
-                return Ok(());
-            }
-        }
-    }
-
-    async fn add_set(&mut self, set: &mut Collection<'_>) -> Result<()> {
-        let mut cursor = 0;
-        loop {
-            let mut add =
-                |member: Element<'_>| self.steps.add("sadd", &[], &[Item::Added(member.key)]);
-            cursor = MEMBERS.scan(set, cursor, READ_AT_ONCE, &mut add).await?;
-            self.flush().await?;
-            if cursor == 0 {
-                return Ok(());
-            }
-        }
-    }
-
-    async fn add_sorted_set(&mut self, set: &mut Collection<'_>) -> Result<()> {
-        let mut text = Vec::new();
-        for start in (0..scored::len(set)).step_by(READ_AT_ONCE) {
-            let mut add = |member: &[u8], score: f64| {
-                text.clear();
-                push_score(&mut text, score);
-                self.steps.add("zadd", &[], &[Item::Scored(member, &text)]);
-            };
-            scored::visit_ranks(set, start..start + READ_AT_ONCE, End::Front, &mut add).await?;
-            self.flush().await?;
-        }
-        Ok(())
-    }
-
-    async fn add_list(&mut self, list: &mut Collection<'_>) -> Result<()> {
-        for start in (0..Deque::len(list)).step_by(READ_AT_ONCE) {
-            let mut add = |element: Element<'_>| {
-                self.steps.add("rpush", &[], &[Item::Pushed(element.value)]);
-                ControlFlow::Continue(())
-            };
-            Deque::visit(list, start..start + READ_AT_ONCE, End::Front, &mut add).await?;
-            self.flush().await?;
-        }
-        Ok(())
-    }
-
-    async fn add_array(&mut self, array: &mut Collection<'_>) -> Result<()> {
+    async fn add_elements(&mut self, collection: &mut Collection<'_>) -> Result<()> {
         let mut next = Some(0);
-        while let Some(start) = next.take() {
-            let mut count = 0;
-            let mut add = |index: u64, value: &[u8]| {
-                if count == READ_AT_ONCE {
-                    next = Some(index);
-                    return ControlFlow::Break(());
-                }
-                count += 1;
-                self.steps.add("armset", &[], &[Item::Put(index.to_string().as_bytes(), value)]);
-                ControlFlow::Continue(())
-            };
-            arrays::elements::visit(array, Indexes { start, end: INDEX_MAX }, &mut add).await?;
+        while let Some(position) = next {
+            next = elements::read(collection, position, Order::ByScore, &mut self.steps).await?;
             self.flush().await?;
         }
-        let cursor = arrays::elements::cursor(array)?;
-        if cursor != 0 {
-            self.steps.add_alone("arseek", &[Item::Argument(cursor.to_string().as_bytes())]);
-        }
-        self.flush().await
+        Ok(())
     }
 }
 

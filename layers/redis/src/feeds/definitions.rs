@@ -1,5 +1,6 @@
 //! Creates, alters and drops feeds. Each of these locks all keys, so no commit sees two states.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ferrokit_engine::{BatchOp, Durability, Error, KeyspaceId, KvEngineExt, shrinking};
@@ -20,6 +21,7 @@ use crate::layout::handover::Shard;
 use crate::layout::journal::OPERATION;
 use crate::layout::keyspaces::{DEADLINES, JOURNAL, METADATA, SPARES};
 use crate::layout::value::Type;
+use crate::listeners::feed_counters::FeedCounters;
 use crate::listeners::readers::OpenFeed;
 use crate::store::Store;
 use crate::write_path::transaction::{KeySet, Transaction};
@@ -156,6 +158,9 @@ fn needs_slots(feeds: &[Feed], shard: &Shard) -> bool {
 pub(super) fn check_options(options: &FeedOptions) -> Result<()> {
     if options.max_len == 0 || i64::try_from(options.max_len).is_err() {
         return Err(Refusal::text("ERR the length of a feed must be positive"));
+    }
+    if options.max_bytes == Some(0) || options.max_age_ms() == Some(0) {
+        return Err(Refusal::text("ERR the size and the age of a feed must be positive"));
     }
     if options.prefixes.len() > PREFIXES_MAX {
         return Err(Refusal::Text(format!("ERR a feed can have {PREFIXES_MAX} prefixes").into()));
@@ -374,6 +379,10 @@ impl Store {
             self.recording().journal.open(progress.number..lease);
             let is_listing = |id| progress.listings.iter().any(|it| it.feed == id && it.has_values);
             self.install_feeds(definitions, is_listing);
+            for open in &self.readers().feeds {
+                // Until then it would count as data. Its review reports a failure.
+                _ = self.measure(open).await;
+            }
             Ok(())
         })
     }
@@ -393,11 +402,9 @@ impl Store {
         self.change_readers(|readers| {
             let open = |feed: Feed| {
                 let known = readers.feeds.iter().find(|it| it.feed.id == feed.id);
-                let open = OpenFeed {
-                    counters: known.map(|it| it.counters.clone()).unwrap_or_default(),
-                    feed,
-                };
-                open.counters.room.store(0, Ordering::Relaxed);
+                let new = || Arc::new(FeedCounters::new(self.backlogs().share()));
+                let counters = known.map_or_else(new, |it| Arc::clone(&it.counters));
+                let open = OpenFeed { feed, counters };
                 open.counters.is_listing.fetch_or(is_listing(open.feed.id), Ordering::SeqCst);
                 open
             };
@@ -405,6 +412,7 @@ impl Store {
             readers.failure = None;
             readers.set_slots(slots);
         });
+        self.review_all_feeds();
     }
 
     /// A flush must be atomic with its record, and that needs the spares.

@@ -10,7 +10,9 @@
 //! | `relay`, `reading`, `entry` | a step of the relay; its reads of the journal; the fields of an entry |
 //! | `ring` | deletes the records that wait to be overwritten |
 //! | `deadlines` | finds the captured keys that expire |
-//! | `listing`, `contents` | the sweep of a snapshot; a whole value as changes |
+//! | `retention` | trims and measures the streams |
+//! | `listing`, `pacing` | the sweep of a snapshot; its wait for the consumers |
+//! | `contents`, `elements` | a whole value as changes; a large one in parts |
 //! | `bypass` | feeds that have missed writes, or come from another store |
 //! | `parts`, `markers` | in a cluster: the streams of a shard, and how they follow its slots |
 //! | `handover`, `moved_deadlines` | what travels with the keys of a move |
@@ -21,15 +23,18 @@ mod bypass;
 mod contents;
 mod deadlines;
 mod definitions;
+mod elements;
 mod entry;
 mod handover;
 mod listing;
 mod markers;
 mod moved_deadlines;
 mod options;
+mod pacing;
 mod parts;
 mod reading;
 mod relay;
+mod retention;
 mod ring;
 mod status;
 mod tap;

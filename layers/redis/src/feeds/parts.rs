@@ -23,6 +23,7 @@ use crate::layout::handover::{FeedCut, Handover};
 use crate::layout::stream_id::StreamId;
 use crate::layout::value::Type;
 use crate::listeners::events::ClientId;
+use crate::listeners::feed_counters::Amount;
 use crate::listeners::readers::OpenFeed;
 use crate::listeners::sharding::Sharding;
 use crate::store::Store;
@@ -109,14 +110,17 @@ impl Store {
         let may_drop = feed.options.when_full == WhenFull::Drop;
         let mut needless = Vec::new();
         let mut kept_parts = 0;
-        let mut kept_entries = 0;
+        let mut room = self.limits_of(feed);
+        let oldest_ms = feed.options.max_age_ms().map_or(0, |age| self.now().0.saturating_sub(age));
         for part in feed.closed.iter().rev() {
-            let (backlog, counters) = self.read_backlog(feed.database, part).await?;
+            let (backlog, counters, size) = self.read_backlog(feed.database, part).await?;
+            let rest = room.minus(Amount::new(size.len, size.entry_bytes));
             let exceeds = kept_parts == CLOSED_PARTS_MAX
-                || kept_parts > 0 && kept_entries + counters.len > feed.options.max_len;
+                || kept_parts > 0 && (rest.entries < 0 || rest.bytes < 0)
+                || counters.last_id.millis < oldest_ms;
             if backlog.len > 0 && !(may_drop && exceeds) {
                 kept_parts += 1;
-                kept_entries += counters.len;
+                room = rest;
             } else if !self.reservations().cover(part) {
                 needless.push((part.clone(), backlog.len));
             }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ferrokit_engine::{BatchOp, UnixMillis};
+use ferrokit_primitives::lock;
 use ferrokit_protocol::refusal::Result;
 
 use super::deadlines::DeadlineChanges;
@@ -18,7 +19,6 @@ use crate::concurrency::Boxed;
 use crate::datatypes::streams::feed::Appender;
 use crate::db::Db;
 use crate::layout::changes::{Change, Changes, Item, Op, Subject};
-use crate::layout::feeds::WhenFull;
 use crate::layout::journal::{PROGRESS_KEY, Progress};
 use crate::layout::keyspaces::JOURNAL;
 use crate::layout::value::Type;
@@ -30,6 +30,10 @@ use crate::write_path::{Tally, is_too_large};
 
 /// The consumers of a feed wait for a step, so it is short.
 const STEP_BUDGET: Budget = Budget { count: 512, bytes: 512 << 10 };
+
+/// About what a stream stores for an entry and for a field, beside the names and values.
+const ENTRY_BYTES: usize = 20;
+const FIELD_BYTES: usize = 2;
 
 /// A change that becomes an entry of the feeds that take it.
 struct Relayed<'a> {
@@ -128,8 +132,7 @@ impl Store {
         let Step { deadlines, relayed, .. } = step;
         let mut dropped = Vec::new();
         for open in &readers.feeds {
-            let bytes_max = self.bytes_max_of_each_feed();
-            dropped.push(append(db.at(open.feed.database), open, &relayed, bytes_max).await?);
+            dropped.push(append(db.at(open.feed.database), open, &relayed).await?);
         }
 
         progress.listings.retain(|it| readers.feeds.iter().any(|open| open.feed.id == it.feed));
@@ -221,12 +224,7 @@ impl<'e> Step<'_, 'e> {
 
 /// Appends the changes that a feed takes, and trims it. Returns how many entries it has dropped that
 /// a group had not acknowledged.
-async fn append(
-    mut db: Db<'_>,
-    open: &OpenFeed,
-    relayed: &[Relayed<'_>],
-    bytes_max: usize,
-) -> Result<usize> {
+async fn append(mut db: Db<'_>, open: &OpenFeed, relayed: &[Relayed<'_>]) -> Result<usize> {
     let OpenFeed { feed, .. } = open;
     let recent = relayed.iter().filter(|it| it.number >= feed.since);
     let changes = recent.filter_map(|it| Some((it, Changes::new(&it.encoded).next()?)));
@@ -234,18 +232,21 @@ async fn append(
     if taken.is_empty() || !feed.has_part {
         return Ok(0);
     }
+    let store = db.store;
     let mut stream = db.write_collection(&feed.stream, Type::Stream).await?;
     let mut appender = Appender::new(&mut stream)?;
+    open.follow(appender.size());
     let mut buffer = Vec::new();
     for (Relayed { number, time, .. }, change) in &taken {
         let sequence = appender.entries_added() + 1;
         let place = Place { time: *time, transaction: *number, sequence };
         let fields = EntryFields::new(&mut buffer, change, place, feed.options.has_old_values);
-        appender.append(time.0, &fields.pairs()).await?;
+        let pairs = fields.pairs();
+        appender.append(time.0, &pairs).await?;
+        let bytes = pairs.iter().map(|(name, value)| name.len() + value.len() + FIELD_BYTES);
+        lock(&open.counters.ledger).push(ENTRY_BYTES + bytes.sum::<usize>());
     }
-    let keeps_backlog = feed.options.when_full == WhenFull::Refuse;
-    let max_len = feed.options.max_len.min(appender.len_within(bytes_max));
-    let dropped = appender.trim(max_len, keeps_backlog).await?;
+    let dropped = store.retain(open, &mut appender).await?;
     appender.commit().await?;
     Ok(dropped)
 }

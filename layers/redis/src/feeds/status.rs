@@ -6,14 +6,15 @@ use ferrokit_engine::KeyspaceId;
 use ferrokit_protocol::refusal::Result;
 
 use super::reading::read_progress;
-use crate::datatypes::streams::feed::Backlog;
+use crate::datatypes::streams::feed::{Backlog, StreamSize};
 use crate::datatypes::streams::transfer::Counters;
 use crate::layout::changes::{Changes, Op};
-use crate::layout::feeds::Feed;
+use crate::layout::feeds::{Feed, WhenFull};
 use crate::layout::journal::RecordHead;
 use crate::layout::value::Type;
 use crate::listeners::events::ClientId;
-use crate::listeners::readers::FeedCounters;
+use crate::listeners::feed_counters::{Amount, FeedCounters};
+use crate::listeners::readers::OpenFeed;
 use crate::store::Store;
 use crate::write_path::Tally;
 
@@ -37,6 +38,14 @@ pub struct FeedStatus {
     pub dropped_entries: u64,
     /// The writes that it has refused because it was full, since the opening.
     pub refused_writes: u64,
+    /// What its entries take in the engine. A replica does not know this and the next two.
+    pub bytes: u64,
+    /// About the bytes of the entries that `lag` counts.
+    pub lag_bytes: u64,
+    /// Whether it refuses the writes of its keys.
+    pub is_full: bool,
+    /// The most bytes of its entries, by its own limit or as its share.
+    pub max_bytes: Option<usize>,
 }
 
 /// The state of the relay.
@@ -62,7 +71,19 @@ impl Store {
         let count = |counter: fn(&FeedCounters) -> &AtomicU64| {
             open.map_or(0, |it| counter(&it.counters).load(Ordering::Relaxed))
         };
+        let lag = match open {
+            Some(open) => self.backlog_of(open).await?,
+            None => Amount::default(),
+        };
+        let limits =
+            self.limits_of(feed).plus(open.map(|it| it.counters.overdraft()).unwrap_or_default());
+        let max_bytes = self.bytes_max_of_feed(feed.options.max_bytes);
         Ok(FeedStatus {
+            bytes: open.map_or(0, |it| it.counters.stored_bytes()),
+            lag_bytes: lag.bytes.unsigned_abs(),
+            is_full: feed.options.when_full == WhenFull::Refuse
+                && !limits.minus(Amount { entries: backlog.len as i64, ..lag }).is_positive(),
+            max_bytes: (max_bytes != usize::MAX).then_some(max_bytes),
             len: counters.len,
             entries_added: counters.entries_added,
             lag: backlog.len,
@@ -83,40 +104,57 @@ impl Store {
         }
     }
 
-    /// How many more entries a feed takes before its backlog has `max_len`.
-    pub(super) async fn room_of(&self, feed: &Feed) -> Result<i64> {
+    /// How much more a feed takes before its backlog reaches a limit.
+    pub(super) async fn room_of(&self, open: &OpenFeed) -> Result<Amount> {
         let journal = &self.recording().journal;
         loop {
             let relayed = journal.pending().start;
-            let waiting = self.count_waiting(feed)?;
-            let (backlog, _) = self.sum_backlogs(feed).await?;
-            let room = feed.options.max_len as i64 - (backlog.len + waiting) as i64;
+            let waiting = self.waiting_for(open)?;
+            let unacknowledged = waiting.plus(self.backlog_of(open).await?);
+            let overdraft = open.counters.overdraft();
+            if overdraft == Amount::UNLIMITED {
+                // A step of a snapshot is under way, so the room must not be remembered.
+                return Ok(Amount::new(1, 1));
+            }
+            let room = self.limits_of(&open.feed).plus(overdraft).minus(unacknowledged);
             // A step of the relay in between makes its entries count twice.
-            if room > 0 || waiting == 0 || journal.pending().start == relayed {
+            if room.is_positive() || waiting.entries == 0 || journal.pending().start == relayed {
                 return Ok(room);
             }
         }
     }
 
     /// The entries for a feed that wait in memory.
-    fn count_waiting(&self, feed: &Feed) -> Result<usize> {
-        let readers = self.readers();
-        let Some(open) = readers.feeds.iter().find(|it| it.feed.id == feed.id) else {
-            return Ok(0);
-        };
-        let mut count = 0;
+    fn waiting_for(&self, open: &OpenFeed) -> Result<Amount> {
+        let mut waiting = Amount::default();
         for head in self.recording().journal.held() {
             let changes = Changes::new(RecordHead::decode(&head)?.changes);
             let entries = changes.filter(|it| !matches!(it.op, Op::Listing | Op::Deadline));
-            count += entries.filter(|change| open.takes(change)).count();
+            for change in entries.filter(|change| open.takes(change)) {
+                waiting = waiting.plus(Amount::new(1, change.entry_bytes()));
+            }
         }
-        Ok(count)
+        Ok(waiting)
+    }
+
+    /// The entries from the oldest one on that a group has not acknowledged.
+    pub(super) async fn backlog_of(&self, open: &OpenFeed) -> Result<Amount> {
+        let feed = &open.feed;
+        let mut sum = Amount::default();
+        for key in feed.streams() {
+            let (backlog, _, size) = self.read_backlog(feed.database, key).await?;
+            sum = sum.plus(match feed.has_part && key == feed.stream {
+                true => open.amount_of_last(backlog.len),
+                false => Amount::new(backlog.len, size.entry_bytes / size.len.max(1) * backlog.len),
+            });
+        }
+        Ok(sum)
     }
 
     async fn sum_backlogs(&self, feed: &Feed) -> Result<(Backlog, Counters)> {
         let mut sums = (Backlog::default(), Counters::default());
         for key in feed.streams() {
-            let (backlog, counters) = self.read_backlog(feed.database, key).await?;
+            let (backlog, counters, _) = self.read_backlog(feed.database, key).await?;
             sums.0.len += backlog.len;
             sums.0.first_id = sums.0.first_id.into_iter().chain(backlog.first_id).min();
             sums.1.len += counters.len;
@@ -129,10 +167,10 @@ impl Store {
         &self,
         database: KeyspaceId,
         key: &[u8],
-    ) -> Result<(Backlog, Counters)> {
+    ) -> Result<(Backlog, Counters, StreamSize)> {
         let mut tally = Tally::default();
         let mut db = self.db(database, ClientId::default(), &mut tally).unnoticed();
         let mut stream = db.read_collection(key, Type::Stream).await?;
-        Ok((Backlog::of(&mut stream).await?, Counters::of(&stream)?))
+        Ok((Backlog::of(&mut stream).await?, Counters::of(&stream)?, StreamSize::of(&stream)?))
     }
 }

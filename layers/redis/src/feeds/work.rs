@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use ferrokit_protocol::refusal::{Refusal, Result};
 
-use super::listing::Unlisted;
 use super::parts::{HELD_TIME, PRUNING_PERIOD};
 use crate::concurrency::Boxed;
 use crate::concurrency::pace::{before, give_way};
@@ -19,7 +18,7 @@ const GATHERING_TIME: Duration = Duration::from_millis(1);
 const GATHERED_RECORDS: u64 = 256;
 /// The next try after a failure.
 const RETRY_TIME: Duration = Duration::from_secs(1);
-/// The next look at what rings no bell: a pause, a full feed, or a clock that was set.
+/// The next look at what rings no bell: a pause, or a clock that was set.
 const POLL_TIME: Duration = Duration::from_millis(100);
 
 impl Store {
@@ -71,7 +70,9 @@ impl Store {
             if has_news || journal.has_settled() {
                 continue;
             }
-            match wait {
+            // A client may have asked for a review since the step.
+            let of_review = self.next_review().map(|wait| wait.max(GATHERING_TIME));
+            match wait.into_iter().chain(of_review).min() {
                 Some(wait) => _ = before(timer.sleep(wait).as_mut(), rung).await,
                 None => rung.await,
             }
@@ -91,6 +92,7 @@ impl Store {
             if self.readers().is_relay_held() {
                 // A move holds the relays of all tenants, and most have nothing that waits.
                 if !self.recording().journal.has_settled() && !self.readers().lags_behind_slots() {
+                    self.postpone_review();
                     return Ok(Some(POLL_TIME));
                 }
                 self.env().timer.sleep(HELD_TIME).await;
@@ -100,9 +102,12 @@ impl Store {
                 return Ok(Some(Duration::ZERO));
             }
             self.renew_bypassed_feeds().await?;
+            // It may free the space that the relay needs. Its failure must not stop the relay.
+            let reviewed = self.review_feeds().await;
             if self.recording().journal.has_settled() {
                 self.relay_step().await?;
             }
+            reviewed?;
             let pending = self.recording().journal.pending();
             // The other work makes records, and must not outrun the relay.
             if pending.end - pending.start >= GATHERED_RECORDS
@@ -114,8 +119,8 @@ impl Store {
             self.review_deadline_timers().await?;
             self.sweep_deadlines().await?;
             self.prune_parts().await?;
-            let unlisted = self.list_step().await?;
-            if unlisted == Unlisted::Keys {
+            let of_listing = self.list_step().await?;
+            if of_listing == Some(Duration::ZERO) {
                 self.relay_changes().await?;
                 return Ok(Some(Duration::ZERO));
             }
@@ -124,8 +129,9 @@ impl Store {
             let wait = until.map(|millis| Duration::from_millis(millis).min(RETRY_TIME));
             let has_closed = self.readers().feeds.iter().any(|it| !it.feed.closed.is_empty());
             let wait = wait.or(has_closed.then_some(PRUNING_PERIOD));
-            let of_listing = (unlisted == Unlisted::Waiting).then_some(POLL_TIME);
-            Ok([wait, of_listing, self.empty_ring().await?].into_iter().flatten().min())
+            let of_ring = self.empty_ring().await?;
+            let of_review = self.next_review().map(|wait| wait.min(RETRY_TIME));
+            Ok([wait, of_listing, of_ring, of_review].into_iter().flatten().min())
         })
     }
 

@@ -2,10 +2,13 @@
 //!
 //! ```text
 //! entry = format (1) count feed* [shard]
-//! feed  = id database since max_len flags name stream count prefix* count closed*
+//! feed  = id database since max_len flags [max_bytes max_age_ms] name stream count prefix* count closed*
 //! ```
 //!
 //! Numbers are LEB128, and strings begin with their length. A [`Shard`] follows in a cluster.
+//! The format is 1 if a feed has more limits than its length, and otherwise 0. A limit of 0 is none.
+
+use std::time::Duration;
 
 use ferrokit_engine::KeyspaceId;
 use ferrokit_primitives::leb128;
@@ -18,11 +21,15 @@ pub(crate) const FEEDS_KEY: &[u8] = b"feeds";
 /// An empty entry beside it. While it exists, the feeds lack some writes.
 pub(crate) const FEEDS_BYPASSED_KEY: &[u8] = b"feeds-bypassed";
 const FORMAT: u8 = 0;
+const FORMAT_WITH_LIMITS: u8 = 1;
 const REFUSES: u64 = 1;
 const HAS_OLD_VALUES: u64 = 2;
 const LACKS_PART: u64 = 4;
+const HAS_LIMITS: u64 = 8;
+const DROPS_ACKNOWLEDGED: u64 = 16;
 
-/// What a feed does when it has [`max_len`](FeedOptions::max_len) entries.
+/// What a feed does when it has [`max_len`](FeedOptions::max_len) entries, or
+/// [`max_bytes`](FeedOptions::max_bytes).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum WhenFull {
@@ -42,8 +49,15 @@ pub struct FeedOptions {
     pub prefixes: Vec<Vec<u8>>,
     /// The most entries. The default is a million.
     pub max_len: usize,
-    /// What happens then.
+    /// The most bytes of its entries. Without it, the feed has its share of the store's
+    /// [budget](crate::Store::set_feed_bytes_default).
+    pub max_bytes: Option<usize>,
+    /// What happens at these two limits.
     pub when_full: WhenFull,
+    /// It drops entries that are older. One that refuses writes drops only acknowledged ones.
+    pub max_age: Option<Duration>,
+    /// Whether it drops an entry as soon as all groups have acknowledged it.
+    pub drops_acknowledged: bool,
     /// Whether entries also have the old strings and elements.
     pub has_old_values: bool,
 }
@@ -53,9 +67,24 @@ impl Default for FeedOptions {
         Self {
             prefixes: Vec::new(),
             max_len: 1_000_000,
+            max_bytes: None,
             when_full: WhenFull::Drop,
+            max_age: None,
+            drops_acknowledged: false,
             has_old_values: false,
         }
+    }
+}
+
+impl FeedOptions {
+    /// Whether it has more limits than its length.
+    fn has_limits(&self) -> bool {
+        self.max_bytes.is_some() || self.max_age.is_some() || self.drops_acknowledged
+    }
+
+    /// It is rounded up.
+    pub(crate) fn max_age_ms(&self) -> Option<u64> {
+        self.max_age.map(|age| age.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX))
     }
 }
 
@@ -108,12 +137,19 @@ impl Feed {
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        let FeedOptions { prefixes, max_len, when_full, has_old_values } = &self.options;
+        let options = &self.options;
+        let FeedOptions { prefixes, max_len, when_full, has_old_values, .. } = options;
         let flags = (u64::from(*when_full == WhenFull::Refuse) * REFUSES)
             | (u64::from(*has_old_values) * HAS_OLD_VALUES)
-            | (u64::from(!self.has_part) * LACKS_PART);
+            | (u64::from(!self.has_part) * LACKS_PART)
+            | (u64::from(options.has_limits()) * HAS_LIMITS)
+            | (u64::from(options.drops_acknowledged) * DROPS_ACKNOWLEDGED);
         for number in [self.id, self.database.0.into(), self.since, *max_len as u64, flags] {
             leb128::push(out, number);
+        }
+        if options.has_limits() {
+            leb128::push(out, options.max_bytes.unwrap_or(0) as u64);
+            leb128::push(out, options.max_age_ms().unwrap_or(0));
         }
         leb128::push_bytes(out, &self.name);
         leb128::push_bytes(out, &self.stream);
@@ -127,6 +163,12 @@ impl Feed {
         let since = leb128::take(rest)?;
         let max_len = leb128::take(rest)?.try_into().ok()?;
         let flags = leb128::take(rest)?;
+        let mut take_limit = || match flags & HAS_LIMITS {
+            0 => Some(None),
+            _ => leb128::take(rest).map(|limit| (limit != 0).then_some(limit)),
+        };
+        let max_bytes = take_limit()?.map(usize::try_from).transpose().ok()?;
+        let max_age = take_limit()?.map(Duration::from_millis);
         let name = leb128::take_bytes(rest)?.to_vec();
         let stream = leb128::take_bytes(rest)?.to_vec();
         let prefixes = take_list(rest)?;
@@ -134,14 +176,23 @@ impl Feed {
         let when_full = if flags & REFUSES == 0 { WhenFull::Drop } else { WhenFull::Refuse };
         let has_old_values = flags & HAS_OLD_VALUES != 0;
         let has_part = flags & LACKS_PART == 0;
-        let options = FeedOptions { prefixes, max_len, when_full, has_old_values };
+        let options = FeedOptions {
+            prefixes,
+            max_len,
+            max_bytes,
+            when_full,
+            max_age,
+            drops_acknowledged: flags & DROPS_ACKNOWLEDGED != 0,
+            has_old_values,
+        };
         Some(Self { database, name, stream, options, id, since, has_part, closed })
     }
 }
 
 impl Definitions {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut entry = vec![FORMAT];
+        let has_limits = self.feeds.iter().any(|feed| feed.options.has_limits());
+        let mut entry = vec![if has_limits { FORMAT_WITH_LIMITS } else { FORMAT }];
         leb128::push(&mut entry, self.feeds.len() as u64);
         self.feeds.iter().for_each(|feed| feed.encode(&mut entry));
         self.shard.iter().for_each(|shard| shard.encode(&mut entry));
@@ -150,7 +201,9 @@ impl Definitions {
 
     pub(crate) fn decode(entry: &[u8]) -> Result<Self> {
         let (format, mut rest) = entry.split_first().ok_or_else(damaged)?;
-        check_format(*format)?;
+        if *format != FORMAT_WITH_LIMITS {
+            check_format(*format)?;
+        }
         Self::take(&mut rest).ok_or_else(damaged)
     }
 

@@ -1,19 +1,17 @@
 //! [`Readers`]: the feeds, the tap and the replicator, for which commits make a record of their changes.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 use ferrokit_engine::KeyspaceId;
 use ferrokit_protocol::refusal::Refusal;
 
+use super::feed_counters::FeedCounters;
 use super::sharding::Sharding;
 use crate::callbacks::Capturer;
 use crate::concurrency::reservation::Selection;
 use crate::layout::changes::{Changes, Op, Subject};
 use crate::layout::feeds::Feed;
-use crate::layout::stream_id::StreamId;
 
 /// Gets the changes of all databases as they are committed. Nothing is stored for it.
 pub trait Tap: Send + Sync {
@@ -50,22 +48,6 @@ pub(crate) struct Readers {
 pub(crate) struct OpenFeed {
     pub(crate) feed: Feed,
     pub(crate) counters: Arc<FeedCounters>,
-}
-
-/// What a feed keeps in memory.
-#[derive(Default)]
-pub(crate) struct FeedCounters {
-    /// The entries that it surely has room for, if it refuses writes when it is full.
-    pub(crate) room: AtomicI64,
-    /// Whether a snapshot is under way. That could miss a key that is renamed.
-    pub(crate) is_listing: AtomicBool,
-    pub(crate) listed_keys: AtomicU64,
-    /// The entries that a snapshot waits for groups to acknowledge, and since when.
-    pub(crate) awaited: Mutex<BTreeMap<StreamId, Duration>>,
-    pub(crate) dropped_entries: AtomicU64,
-    pub(crate) refused_writes: AtomicU64,
-    /// When the closed parts are looked at next, on the monotonic clock.
-    pub(crate) next_pruning_ms: AtomicU64,
 }
 
 /// The readers of the changes of a key.
@@ -143,7 +125,13 @@ impl Readers {
     /// Whether a key is the stream of a feed.
     #[inline]
     pub(crate) fn is_feed(&self, database: KeyspaceId, key: &[u8]) -> bool {
-        self.feeds.iter().any(|it| it.feed.has_stream(key) && it.feed.database == database)
+        self.feed_at(database, key).is_some()
+    }
+
+    /// The feed that has this key as a stream.
+    #[inline]
+    pub(crate) fn feed_at(&self, database: KeyspaceId, key: &[u8]) -> Option<&OpenFeed> {
+        self.feeds.iter().find(|it| it.feed.has_stream(key) && it.feed.database == database)
     }
 
     /// Leaves out the replicator.

@@ -71,7 +71,7 @@ impl Store {
             settings: Settings::new(backend.capabilities()),
             locks: Locks::new(),
             listeners: Listeners::default(),
-            recording: Recording::default(),
+            recording: Recording::new(),
             paging: Paging::new(),
             accesses: Accesses::new(accesses, env.clock.monotonic()),
             expiry_schedule: ExpirySchedule::new(backend.databases(), has_expiry_index),

@@ -27,6 +27,7 @@ pub(super) struct Settings {
     string_bytes_max: AtomicUsize,
     sparse_sketch_bytes_max: AtomicUsize,
     feed_bytes_max: AtomicUsize,
+    feed_bytes_default: AtomicUsize,
     encoding_limits: [AtomicI64; DEFAULTS.len()],
 }
 
@@ -37,6 +38,7 @@ impl Settings {
             string_bytes_max: AtomicUsize::new(longest_string(capabilities.max_value_bytes)),
             sparse_sketch_bytes_max: AtomicUsize::new(SPARSE_SKETCH_BYTES_MAX),
             feed_bytes_max: AtomicUsize::new(usize::MAX),
+            feed_bytes_default: AtomicUsize::new(usize::MAX),
             encoding_limits: DEFAULTS.map(AtomicI64::new),
         }
     }
@@ -50,6 +52,7 @@ impl Clone for Settings {
             string_bytes_max: self.string_bytes_max.load(Ordering::Relaxed).into(),
             sparse_sketch_bytes_max: self.sparse_sketch_bytes_max.load(Ordering::Relaxed).into(),
             feed_bytes_max: self.feed_bytes_max.load(Ordering::Relaxed).into(),
+            feed_bytes_default: self.feed_bytes_default.load(Ordering::Relaxed).into(),
             encoding_limits: limits.map(|limit| limit.load(Ordering::Relaxed).into()),
         }
     }
@@ -134,14 +137,28 @@ impl Store {
         self.settings.sparse_sketch_bytes_max.store(bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn bytes_max_of_each_feed(&self) -> usize {
-        let bytes = self.settings.feed_bytes_max.load(Ordering::Relaxed);
-        (bytes / self.readers().feeds.len().max(1)).max(FEED_SHARE_BYTES_MIN)
+    /// The most bytes of a feed that has this limit of its own.
+    pub(crate) fn bytes_max_of_feed(&self, own: Option<usize>) -> usize {
+        let feeds = self.readers().feeds.len().max(1);
+        let share_of = |all: &AtomicUsize| match all.load(Ordering::Relaxed) {
+            usize::MAX => usize::MAX,
+            bytes => (bytes / feeds).max(FEED_SHARE_BYTES_MIN),
+        };
+        let wanted = own.unwrap_or_else(|| share_of(&self.settings.feed_bytes_default));
+        wanted.min(share_of(&self.settings.feed_bytes_max))
     }
 
     /// Bounds the entries of all [feeds](crate::feeds) together. Each feed gets an equal share.
     pub fn set_feed_bytes_max(&self, bytes: usize) {
         self.settings.feed_bytes_max.store(bytes, Ordering::Relaxed);
+        self.review_all_feeds();
+    }
+
+    /// Like [`set_feed_bytes_max`](Self::set_feed_bytes_max), but a feed with its own
+    /// [`max_bytes`](crate::feeds::FeedOptions::max_bytes) may exceed its share.
+    pub fn set_feed_bytes_default(&self, bytes: usize) {
+        self.settings.feed_bytes_default.store(bytes, Ordering::Relaxed);
+        self.review_all_feeds();
     }
 
     /// Returns the value of a limit.

@@ -13,6 +13,7 @@ const EXPIRY_BUDGET: usize = 500;
 impl Services {
     pub fn run_expiry_step(&self) -> impl Future<Output = ()> {
         compiled_once(async move {
+            self.store().set_lack_of_space(self.persistence.lacks_space());
             if let Err(refusal) = self.store().run_expiry_cycle(EXPIRY_BUDGET).await {
                 tracing::debug!(%refusal, "a step of the expiry cycle failed");
             }

@@ -50,6 +50,11 @@ impl Cause {
         }
     }
 
+    /// Whether it stops only the writes that add data.
+    const fn is_lack_of_room(self) -> bool {
+        matches!(self, Self::DeviceFull | Self::EngineFull | Self::SaveFailed | Self::Maxmemory)
+    }
+
     /// Whether the server is meant to take no writes.
     pub(crate) const fn is_intended(self) -> bool {
         matches!(self, Self::Replica | Self::ReadOnly)
@@ -86,10 +91,20 @@ impl WriteStop {
 impl Services {
     /// Whether a client's write of a key would run now. `None` stands for any key.
     pub fn takes_write_of(&self, key: Option<&[u8]>) -> bool {
+        self.write_stops().is_empty() && self.leads(key)
+    }
+
+    /// Like [`takes_write_of`](Self::takes_write_of), for a write that adds no data. Work that drains
+    /// a backlog asks this, because it may be what makes room.
+    pub fn takes_draining_of(&self, key: Option<&[u8]>) -> bool {
+        self.write_stops().iter().all(|stop| stop.cause.is_lack_of_room()) && self.leads(key)
+    }
+
+    /// Whether a key is this server's to write, and no pause is on.
+    fn leads(&self, key: Option<&[u8]>) -> bool {
         let now = self.monotonic();
         let is_served = |(router, key): (&dyn Router, &[u8])| router.leads(slot_of(key), now);
         self.clients.pause.check(now).is_none()
-            && self.write_stops().is_empty()
             && self.router.as_deref().zip(key).is_none_or(is_served)
     }
 

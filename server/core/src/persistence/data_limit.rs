@@ -2,7 +2,7 @@
 //!
 //! What counts is the engine's [usage](Inventory::usage) in all its tiers. An engine that keeps its
 //! entries in allocated memory is known by its lack of the statistic `data_bytes`. There all that
-//! the process has allocated counts, as in Redis.
+//! the process has allocated counts, as in Redis. The [backlogs](ferrokit_redis::backlog) never count.
 //!
 //! A policy that evicts also does so when the engine has no [room](Inventory::room_bytes) left.
 
@@ -39,7 +39,7 @@ const HEADROOM_SHARE: u64 = 2048;
 /// What an empty store counts. So `maxmemory 1` refuses every write, as in Redis.
 const EMPTY_BYTES: u64 = 1024;
 
-/// Feeds are never evicted. So they keep at most this share of `maxmemory`, or they would displace all keys.
+/// The feeds keep this share of `maxmemory`, beside the data.
 const FEED_SHARE: u64 = 4;
 /// Resident pages take at most so much, and this share of the engine's memory and of `maxmemory`.
 const RESIDENT_BYTES_MAX: u64 = 32 << 20;
@@ -111,6 +111,19 @@ impl DataLimit {
 impl Persistence {
     /// Bytes that count against `maxmemory`.
     pub fn data_bytes(&self) -> u64 {
+        let used = self.used_bytes();
+        // The size of a backlog is an estimate, and may be too high.
+        used.saturating_sub(self.backlog_bytes()).max(used.min(EMPTY_BYTES))
+    }
+
+    /// What the backlogs take, in the measure of `maxmemory`.
+    pub fn backlog_bytes(&self) -> u64 {
+        let bytes = self.store().backlogs().bytes();
+        let counts_usage = self.data_limit.counts_usage.load(Ordering::Relaxed);
+        if counts_usage { bytes.stored } else { bytes.stored + bytes.held }
+    }
+
+    fn used_bytes(&self) -> u64 {
         let Some(usage) = self.inventory().map(Inventory::usage) else { return allocated_bytes() };
         let remembered =
             if self.settings.maxmemory_policy.get().goes_by_use() { usage.entries } else { 0 };
@@ -187,8 +200,7 @@ impl Persistence {
         }
         self.data_limit.counts_usage.store(counts_usage, Ordering::Relaxed);
         self.limit_resident_pages(stats.get("memory_limit_bytes"), counts_usage);
-        let feed_bytes = usize::try_from(self.maxmemory_bytes() / FEED_SHARE);
-        self.store().set_feed_bytes_max(feed_bytes.unwrap_or(usize::MAX));
+        self.limit_feeds();
         let can_be_full = self.engine().as_inventory().and_then(Inventory::room_bytes).is_some();
         let evicts_when_full = can_be_full && policy != EvictionPolicy::NoEviction;
         self.data_limit.evicts_when_full.store(evicts_when_full, Ordering::Relaxed);
@@ -199,6 +211,18 @@ impl Persistence {
         self.store().set_frequency_counting(policy.counts_frequencies().then_some(options));
         self.data_limit.evictor.clear_exhaustion();
         Ok(())
+    }
+
+    /// The operator may give a feed more than its share. A tenant could evade its quota by that.
+    fn limit_feeds(&self) {
+        let bytes = match self.settings.maxmemory.get() {
+            0 => usize::MAX,
+            limit => usize::try_from(limit / FEED_SHARE).unwrap_or(usize::MAX),
+        };
+        match self.data_limit.is_quota {
+            true => self.store().set_feed_bytes_max(bytes),
+            false => self.store().set_feed_bytes_default(bytes),
+        }
     }
 
     /// Where all allocated memory counts against `maxmemory`, resident pages would displace keys.

@@ -47,6 +47,12 @@ struct Passing {
     secs_until_probe: u64,
 }
 
+impl Passing {
+    fn lacks_space(&self) -> bool {
+        self.refusal.as_ref().is_some_and(|it| it.kind() == ErrorKind::OutOfSpace)
+    }
+}
+
 impl Persistence {
     /// Notes why a command was refused, if the engine refused it.
     pub fn note_refusal(&self, refusal: &Refusal) {
@@ -86,6 +92,11 @@ impl Persistence {
         }
     }
 
+    /// Whether the engine has refused a write for lack of space, and has taken no probe since.
+    pub(crate) fn lacks_space(&self) -> bool {
+        lock(&self.engine_health.passing).lacks_space()
+    }
+
     /// Why the engine refuses writes now, if it does.
     pub(crate) fn engine_trouble(&self) -> Option<EngineTrouble> {
         // At this level nothing is written or waited for.
@@ -121,7 +132,7 @@ impl Persistence {
             if !is_due || self.engine_health.poison.get().is_some() {
                 return;
             }
-            passing.refusal.as_ref().is_some_and(|it| it.kind() == ErrorKind::OutOfSpace)
+            passing.lacks_space()
         };
         if let Err(error) = self.probe(if lacks_space { PROBE_BYTES } else { 0 }).await {
             return self.note_refused_write(&error, 1);

@@ -19,6 +19,7 @@ use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::declaring::Commands;
 use ferrokit_server_core::commands::entry::Treatment;
 use ferrokit_server_core::commands::permission;
+use ferrokit_server_core::configuration::settings::units::memory_bytes;
 
 const SINCE: &str = "0.2.0";
 const ON_FEED: Flags = Flags::ALL_SHARDS.union(Flags::NOSCRIPT).union(Flags::NO_MULTI);
@@ -45,7 +46,8 @@ pub(crate) fn declare(commands: &mut Commands) {
         .summary("Changes what a feed keeps.")
         .arguments(
             "feed:key [entries:integer=MAXLEN] [policy=ONFULL(drop=DROP|refuse=REFUSE)] \
-             [old=BEFORE(yes=YES|no=NO)]",
+             [size:string=MAXBYTES] [milliseconds:integer=MAXAGE] \
+             [acknowledged=ACKED(keep=KEEP|drop=DROP)] [old=BEFORE(yes=YES|no=NO)]",
         )
         .complexity("O(log N)");
     group
@@ -55,7 +57,8 @@ pub(crate) fn declare(commands: &mut Commands) {
         .summary("Creates a feed: a stream that gets every change of some keys.")
         .arguments(
             "feed:key [prefix:string=PREFIX..+] [snapshot=SNAPSHOT] [entries:integer=MAXLEN] \
-             [policy=ONFULL(drop=DROP|refuse=REFUSE)] [before=BEFORE]",
+             [policy=ONFULL(drop=DROP|refuse=REFUSE)] [size:string=MAXBYTES] [milliseconds:integer=MAXAGE] \
+             [acknowledged=ACKED(keep=KEEP|drop=DROP)] [before=BEFORE]",
         )
         .complexity("O(1), and O(N) for the N keys of the database in the background");
     group
@@ -99,13 +102,26 @@ pub(crate) fn declare(commands: &mut Commands) {
         .complexity("O(N) for N streams");
 }
 
-/// Parses MAXLEN or ONFULL with its argument. Returns `false` for any other word.
+/// Parses an option on what a feed keeps, with its argument. Returns `false` for any other word.
 fn parse_retention(args: Command<'_>, index: usize, options: &mut FeedOptions) -> Result<bool> {
     if index + 1 >= args.len() {
         return Ok(false);
     }
     if args.is(index, "maxlen") {
         options.max_len = args.at_least(index + 1, 1, "ERR MAXLEN must be a positive integer")?;
+    } else if args.is(index, "maxbytes") {
+        let bytes = memory_bytes(args.at(index + 1)).and_then(|it| usize::try_from(it).ok());
+        let bytes = bytes.ok_or(Refusal::text("ERR MAXBYTES must be a size, such as 64mb"))?;
+        options.max_bytes = (bytes > 0).then_some(bytes);
+    } else if args.is(index, "maxage") {
+        let millis = args.at_least(index + 1, 0, "ERR MAXAGE must be a number of milliseconds")?;
+        options.max_age = (millis > 0).then(|| Duration::from_millis(millis as u64));
+    } else if args.is(index, "acked") {
+        options.drops_acknowledged = match () {
+            () if args.is(index + 1, "drop") => true,
+            () if args.is(index + 1, "keep") => false,
+            () => return Err(Refusal::text("ERR ACKED takes KEEP or DROP")),
+        };
     } else if args.is(index, "onfull") {
         options.when_full = match () {
             () if args.is(index + 1, "drop") => WhenFull::Drop,

@@ -22,7 +22,7 @@ const PREFIX: &[u8] = b"prefix:";
 /// Makes one figure of those of two shards.
 type Combine = fn(u64, u64) -> u64;
 
-const FIGURES: [(&str, Combine); 10] = [
+const FIGURES: [(&str, Combine); 15] = [
     ("maxlen", u64::max),
     ("before", u64::max),
     ("length", u64::saturating_add),
@@ -33,6 +33,11 @@ const FIGURES: [(&str, Combine); 10] = [
     ("snapshot-keys", u64::saturating_add),
     ("dropped-entries", u64::saturating_add),
     ("refused-writes", u64::saturating_add),
+    ("maxbytes", u64::max),
+    ("maxage", u64::max),
+    ("drops-acked", u64::max),
+    ("bytes", u64::saturating_add),
+    ("lag-bytes", u64::saturating_add),
 ];
 
 pub(super) async fn list(cx: &mut Context<'_>) -> Outcome {
@@ -99,6 +104,11 @@ async fn report(cx: &mut Context<'_>) -> Result<Vec<u8>> {
         status.listed_keys,
         status.dropped_entries,
         status.refused_writes,
+        status.max_bytes.unwrap_or(0) as u64,
+        options.max_age.map_or(0, |age| age.as_millis() as u64),
+        options.drops_acknowledged.into(),
+        status.bytes,
+        status.lag_bytes,
     ];
     let on_full = if options.when_full == WhenFull::Refuse { "refuse" } else { "drop" };
     let mut report = Records::from([(NAME.into(), feed.name), (ON_FULL.into(), on_full.into())]);

@@ -57,7 +57,7 @@ async fn report(cx: &mut Context<'_>, pipelines: &Arc<Pipelines>) -> Result<Vec<
         if !cx.session.routing.owns(&key) {
             continue;
         }
-        is_held |= !services.takes_write_of(Some(&key));
+        is_held |= !sources::may_deliver(services, definition, &key);
         let mut db = cx.db.at(definition.database).unnoticed();
         match db.stream_backlog(&key, &definition.group(), BatchLimits::default()).await {
             Ok(Some(backlog)) => {

@@ -56,7 +56,7 @@ impl Assignment {
     }
 
     pub(super) fn may_write(&self) -> bool {
-        self.services.takes_write_of(Some(&self.source))
+        sources::may_deliver(&self.services, &self.definition, &self.source)
     }
 
     pub(super) async fn await_gate(&self) {
@@ -149,7 +149,8 @@ impl Assignment {
         let is_served = passage.as_ref().is_none_or(|(gate, pass)| {
             gate.route(pass, slot_of(source), Intent::Primary, services.monotonic()) == Route::Here
         });
-        if !is_served || !self.may_write() {
+        let has_room = writes.is_empty() || services.takes_write_of(Some(source));
+        if !is_served || !self.may_write() || !has_room {
             return Ok(Ending::Held);
         }
         let backlog = inside.stream_backlog(source, group, BatchLimits::default()).await?;

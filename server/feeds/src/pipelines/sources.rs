@@ -6,6 +6,7 @@
 use ferrokit_redis::feeds::Feed;
 use ferrokit_redis::streams::{Backlog, GroupPosition, StreamId};
 use ferrokit_redis::{Db, RefusalKind, Result};
+use ferrokit_server_core::commands::Services;
 
 use super::definition::Definition;
 
@@ -55,5 +56,14 @@ pub(crate) async fn has_group(db: &mut Db<'_>, key: &[u8], group: &[u8]) -> Resu
     match db.stream_has_group(key, group).await {
         Err(refusal) if refusal.kind() == RefusalKind::WrongType => Ok(false),
         found => Ok(found? == Some(true)),
+    }
+}
+
+/// Whether a pipeline may take entries from a source now. One that leads to a sink only drains it,
+/// so it also runs on a full server.
+pub(crate) fn may_deliver(services: &Services, definition: &Definition, key: &[u8]) -> bool {
+    match definition.sink() {
+        Some(_) => services.takes_draining_of(Some(key)),
+        None => services.takes_write_of(Some(key)),
     }
 }

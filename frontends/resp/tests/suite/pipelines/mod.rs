@@ -3,6 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod backlogs;
 mod definitions;
 mod feeds;
 mod functions;

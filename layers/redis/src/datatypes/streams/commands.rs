@@ -273,6 +273,7 @@ impl Db<'_> {
             }
             drop(stream);
             db.looked_up(key, exists);
+            db.store.note_stream_read(db.keyspace, key, after);
         }
         self.commit(scope).await?;
         Ok(answered)

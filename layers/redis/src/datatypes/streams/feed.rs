@@ -8,6 +8,7 @@ use super::state::State;
 use super::{entries, notify, steps};
 use crate::collection::{Collection, Deque};
 use crate::layout::stream_id::{NewId, StreamId};
+use crate::listeners::backlog::ENTRY_OVERHEAD_BYTES;
 
 /// Appends entries to a stream. Nothing else may change it before the [commit](Self::commit).
 pub(crate) struct Appender<'a, 'c> {
@@ -33,9 +34,22 @@ impl<'a, 'c> Appender<'a, 'c> {
         Ok(())
     }
 
-    /// See [`len_within`].
-    pub(crate) fn len_within(&self, bytes: usize) -> usize {
-        len_within(self.stream, bytes)
+    pub(crate) fn len(&self) -> usize {
+        Deque::len(self.stream)
+    }
+
+    /// The id of the oldest entry.
+    pub(crate) fn first_id(&self) -> Option<StreamId> {
+        (self.len() > 0).then_some(self.state.first_id)
+    }
+
+    /// How many entries have this id or a later one.
+    pub(crate) async fn len_from(&mut self, id: StreamId) -> Result<usize> {
+        Ok(self.len() - entries::count_below(self.stream, &self.state, id).await?)
+    }
+
+    pub(crate) fn size(&self) -> StreamSize {
+        StreamSize::with(self.stream, &self.state)
     }
 
     /// Removes the oldest entries beyond `max_len`, but only acknowledged ones if `keeps_backlog`.
@@ -53,6 +67,12 @@ impl<'a, 'c> Appender<'a, 'c> {
             notify(self.stream, "xtrim");
         }
         Ok(acknowledged.map_or(0, |acknowledged| count.saturating_sub(acknowledged)))
+    }
+
+    /// Writes a stream that has got no entry.
+    pub(crate) async fn commit_trimmed(self) -> Result<()> {
+        self.state.save(self.stream);
+        self.stream.without_waking().commit().await
     }
 
     /// Writes the stream. It exists afterwards, even without entries.
@@ -84,27 +104,61 @@ impl Backlog {
     }
 }
 
-/// How many entries of the present average size fit into so many bytes. At least one does.
-fn len_within(stream: &Collection<'_>, bytes: usize) -> usize {
-    let entry_bytes = Deque::bytes(stream).div_ceil(Deque::len(stream).max(1));
-    (bytes / entry_bytes.max(1)).max(1)
+/// What a stream takes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StreamSize {
+    pub(crate) entries_added: u64,
+    pub(crate) len: usize,
+    /// With the removed entries whose pages are not free yet.
+    pub(crate) entry_bytes: usize,
+    /// What the engine counts for these. The groups are left out: no limit of a feed bounds their
+    /// pending entries, so they must count as data.
+    pub(crate) stored_bytes: u64,
+    /// Whether it has such removed entries.
+    pub(crate) is_shrinking: bool,
 }
 
-/// For each group that has yet to acknowledge half of what the stream may keep, the first id that
-/// it needs. `None` for each other group.
-pub(crate) async fn lagging_groups(
-    stream: &mut Collection<'_>,
-    max_len: usize,
-    bytes_max: usize,
-) -> Result<Vec<Option<StreamId>>> {
-    let state = State::of(stream)?;
-    let half = max_len.min(len_within(stream, bytes_max)).div_ceil(2);
-    let mut groups = Vec::new();
-    for id in needed_ids(stream, &state).await? {
-        let acknowledged = entries::count_below(stream, &state, id).await?;
-        groups.push((Deque::len(stream) - acknowledged >= half).then_some(id));
+impl StreamSize {
+    pub(crate) fn of(stream: &Collection<'_>) -> Result<Self> {
+        Ok(Self::with(stream, &State::of(stream)?))
     }
-    Ok(groups)
+
+    fn with(stream: &Collection<'_>, state: &State) -> Self {
+        let entry_bytes = Deque::bytes(stream);
+        let share = entry_bytes as f64 / stream.stored_bytes().max(entry_bytes).max(1) as f64;
+        let overhead = (stream.node_count() * ENTRY_OVERHEAD_BYTES) as f64 * share;
+        Self {
+            entries_added: state.entries_added,
+            len: Deque::len(stream),
+            entry_bytes,
+            stored_bytes: entry_bytes as u64 + overhead as u64,
+            is_shrinking: stream.has_detached(),
+        }
+    }
+}
+
+/// How far a consumer is behind.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Lag {
+    /// The first id that it needs.
+    pub(crate) id: StreamId,
+    pub(crate) len: usize,
+}
+
+impl Lag {
+    pub(crate) async fn of_groups(stream: &mut Collection<'_>) -> Result<Vec<Self>> {
+        let state = State::of(stream)?;
+        let mut lags = Vec::new();
+        for id in needed_ids(stream, &state).await? {
+            lags.push(Self::from(stream, id).await?);
+        }
+        Ok(lags)
+    }
+
+    pub(crate) async fn from(stream: &mut Collection<'_>, id: StreamId) -> Result<Self> {
+        let taken = entries::count_below(stream, &State::of(stream)?, id).await?;
+        Ok(Self { id, len: Deque::len(stream) - taken })
+    }
 }
 
 /// How many of the oldest entries all groups have acknowledged. `None` if there is no group.

@@ -244,6 +244,11 @@ impl<'a> Change<'a> {
         })
     }
 
+    /// About the bytes of its entry in a feed, which also has a time, numbers and names of fields.
+    pub(crate) fn entry_bytes(&self) -> usize {
+        self.encoded.len() + 100
+    }
+
     fn take(rest: &mut &'a [u8]) -> Option<Self> {
         let start = *rest;
         let subject = Subject::take(rest)?;

@@ -13,6 +13,7 @@ use event_listener::{Event, EventListener};
 use ferrokit_primitives::lock;
 
 use crate::layout::journal::RING_HEADS;
+use crate::listeners::backlog::{BacklogBytes, ENTRY_OVERHEAD_BYTES, RingBytes, Share};
 
 /// Beyond this, the relay reads records from the engine.
 const HELD_BYTES_MAX: usize = 16 << 20;
@@ -35,6 +36,10 @@ struct Window {
     first: u64,
     slots: VecDeque<Slot>,
     held_bytes: usize,
+    /// For each slot what the engine has of it outside the ring, and the sum of that.
+    sizes: VecDeque<u64>,
+    stored_bytes: u64,
+    ring_bytes: RingBytes,
     /// The ring has no head with a lower number.
     emptied: u64,
     is_emptying: bool,
@@ -50,7 +55,10 @@ pub(crate) struct Emptying<'j> {
 
 impl Emptying<'_> {
     pub(crate) fn finish(self) {
-        lock(&self.journal.window).emptied = self.numbers.end;
+        let mut window = lock(&self.journal.window);
+        window.emptied = self.numbers.end;
+        self.numbers.clone().for_each(|number| window.ring_bytes.set(place_of(number), None));
+        self.journal.account(&window);
     }
 }
 
@@ -60,7 +68,17 @@ impl Drop for Emptying<'_> {
     }
 }
 
+fn place_of(number: u64) -> usize {
+    (number % RING_HEADS) as usize
+}
+
 impl Window {
+    fn add_entry(&mut self, number: u64, value_bytes: usize) {
+        let bytes = value_bytes as u64 + ENTRY_OVERHEAD_BYTES;
+        self.sizes[(number - self.first) as usize] += bytes;
+        self.stored_bytes += bytes;
+    }
+
     fn end(&self) -> u64 {
         self.first + self.slots.len() as u64
     }
@@ -74,9 +92,9 @@ impl Window {
 }
 
 /// The records between their commits and the feeds.
-#[derive(Default)]
 pub(crate) struct Journal {
     window: Mutex<Window>,
+    share: Share,
     /// No record is stored with this number or a higher one. So recovery knows where to look.
     pub(crate) lease: AtomicU64,
     pub(crate) lease_lock: async_lock::Mutex<()>,
@@ -85,10 +103,27 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
+    pub(crate) fn new(share: Share) -> Self {
+        Self {
+            window: Mutex::default(),
+            share,
+            lease: AtomicU64::new(0),
+            lease_lock: async_lock::Mutex::default(),
+            bell: Event::new(),
+        }
+    }
+
+    fn account(&self, window: &Window) {
+        let stored = window.stored_bytes + window.ring_bytes.sum();
+        self.share.set(BacklogBytes { stored, held: window.held_bytes as u64 });
+    }
+
     /// Begins with the numbers that may be stored. The caller holds all keys.
     pub(crate) fn open(&self, stored: Range<u64>) {
         let first = stored.end.max(stored.start);
-        *lock(&self.window) = Window { relayed: stored.start, first, ..Window::default() };
+        let mut window = lock(&self.window);
+        *window = Window { relayed: stored.start, first, ..Window::default() };
+        self.account(&window);
         self.lease.store(first, Ordering::SeqCst);
     }
 
@@ -104,6 +139,7 @@ impl Journal {
         let mut window = lock(&self.window);
         let number = window.end();
         window.slots.push_back(Slot::Open);
+        window.sizes.push_back(0);
         (number, number < window.relayed + RING_HEADS && !window.is_emptying)
     }
 
@@ -129,15 +165,28 @@ impl Journal {
         Some(Emptying { journal: self, numbers: start..end.min(start + count as u64) })
     }
 
+    /// Counts a part that a commit is about to write ahead.
+    pub(crate) fn add_part(&self, number: u64, bytes: usize) {
+        let mut window = lock(&self.window);
+        window.add_entry(number, bytes);
+        self.account(&window);
+    }
+
     /// Ends a commit, with its head if it has succeeded. Returns how many records wait in memory.
-    pub(crate) fn settle(&self, number: u64, head: Option<&[u8]>) -> usize {
+    pub(crate) fn settle(&self, number: u64, head: Option<&[u8]>, is_in_ring: bool) -> usize {
         // The relay frees it on another thread, which is slow. So it is a single allocation.
         let head = head.map(Arc::<[u8]>::from);
         let mut window = lock(&self.window);
+        match &head {
+            Some(head) if is_in_ring => window.ring_bytes.set(place_of(number), Some(head.len())),
+            Some(head) => window.add_entry(number, head.len()),
+            None => {}
+        }
         let head = head.filter(|it| window.held_bytes + it.len() <= HELD_BYTES_MAX);
         window.held_bytes += head.as_ref().map_or(0, |it| it.len());
         let index = (number - window.first) as usize;
         window.slots[index] = head.map_or(Slot::Stored, Slot::Held);
+        self.account(&window);
         let waiting = window.slots.len();
         drop(window);
         self.ring();
@@ -174,6 +223,7 @@ impl Journal {
         // They are freed without the lock, which every commit needs.
         let passed: Vec<Slot> = window.slots.drain(..count).collect();
         window.first += count as u64;
+        window.stored_bytes -= window.sizes.drain(..count).sum::<u64>();
         for slot in &passed {
             if let Slot::Held(head) = slot {
                 window.held_bytes -= head.len();
@@ -181,7 +231,9 @@ impl Journal {
         }
         if window.slots.capacity() > 4 * window.slots.len().max(1 << 12) {
             window.slots.shrink_to_fit();
+            window.sizes.shrink_to_fit();
         }
+        self.account(&window);
         drop(window);
         self.ring();
     }

@@ -4,9 +4,10 @@ mod deadlines;
 mod journal;
 mod shared;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::time::Duration;
 
 use ferrokit_engine::{KeyspaceId, SweepCursor};
 use ferrokit_primitives::lock;
@@ -21,7 +22,10 @@ use super::Store;
 use super::timers::Timers;
 use crate::callbacks::Lookups;
 use crate::layout::keyspaces::is_database;
-use crate::listeners::readers::{Coverage, Readers};
+use crate::layout::stream_id::StreamId;
+use crate::listeners::backlog::Backlogs;
+use crate::listeners::feed_counters::Amount;
+use crate::listeners::readers::{Coverage, OpenFeed, Readers};
 
 /// The refusal of any other write to a feed than those of its consumers.
 pub(crate) const IS_FEED: Refusal = Refusal::text(
@@ -29,8 +33,8 @@ pub(crate) const IS_FEED: Refusal = Refusal::text(
 );
 
 /// The state of change capture. Without a reader, a write only tests its flag.
-#[derive(Default)]
 pub(crate) struct Recording {
+    pub(crate) backlogs: Backlogs,
     is_on: AtomicBool,
     pub(crate) membership: Membership,
     readers: RwLock<Arc<Readers>>,
@@ -41,8 +45,10 @@ pub(crate) struct Recording {
     pub(crate) is_bypassed: AtomicBool,
     deadlines: Mutex<DeadlineSchedule>,
     deadline_timers: DeadlineTimers,
-    /// For each feed, the generation of its listing and where that goes on.
-    pub(crate) sweeps: async_lock::Mutex<HashMap<u64, (u64, Option<SweepCursor>)>>,
+    /// By the ids of their feeds.
+    pub(crate) sweeps: async_lock::Mutex<HashMap<u64, Sweep>>,
+    /// When the feeds may be reviewed next, on the monotonic clock.
+    pub(crate) next_review: Mutex<Duration>,
     /// Why the last step of the background work has failed.
     failure: Mutex<Option<Refusal>>,
     cut: Mutex<Option<Arc<CutState>>>,
@@ -56,7 +62,41 @@ pub(crate) struct CutState {
     pub(crate) commits: Arc<async_lock::Mutex<u64>>,
 }
 
+/// How far the listing of a feed has come.
+pub(crate) struct Sweep {
+    pub(crate) generation: u64,
+    /// `None` once it has met all keys.
+    pub(crate) cursor: Option<SweepCursor>,
+    /// The keys that it has met and not listed, each with about its bytes.
+    pub(crate) keys: VecDeque<(Box<[u8]>, usize)>,
+    /// Where the first of them goes on, if it is listed in parts.
+    pub(crate) position: Option<u64>,
+    /// When it has last listed something, on the monotonic clock.
+    pub(crate) advanced_at: Duration,
+    pub(crate) has_ended: bool,
+}
+
 impl Recording {
+    pub(crate) fn new() -> Self {
+        let backlogs = Backlogs::default();
+        Self {
+            journal: Journal::new(backlogs.share()),
+            backlogs,
+            is_on: AtomicBool::new(false),
+            membership: Membership::default(),
+            readers: RwLock::default(),
+            lookups: OnceLock::new(),
+            is_bypassed: AtomicBool::new(false),
+            deadlines: Mutex::default(),
+            deadline_timers: DeadlineTimers::default(),
+            sweeps: async_lock::Mutex::default(),
+            next_review: Mutex::default(),
+            failure: Mutex::default(),
+            cut: Mutex::default(),
+            has_cut: AtomicBool::new(false),
+        }
+    }
+
     pub(crate) fn deadlines(&self) -> MutexGuard<'_, DeadlineSchedule> {
         lock(&self.deadlines)
     }
@@ -91,6 +131,56 @@ impl Store {
     #[inline]
     pub(crate) fn recording(&self) -> &Recording {
         &self.recording
+    }
+
+    /// What waits in the store for consumers and peers.
+    #[inline]
+    pub fn backlogs(&self) -> &Backlogs {
+        &self.recording.backlogs
+    }
+
+    /// Tells whether the engine is full. Feeds then drop what all their groups have acknowledged.
+    pub fn set_lack_of_space(&self, lacks_space: bool) {
+        let has_lacked = self.recording.backlogs.lack_space.swap(lacks_space, Ordering::Relaxed);
+        if lacks_space && !has_lacked {
+            self.review_all_feeds();
+        }
+    }
+
+    /// Has each feed follow new limits.
+    pub(crate) fn review_all_feeds(&self) {
+        for open in &self.readers().feeds {
+            open.counters.set_room(Amount::default());
+            self.review_feed(open);
+        }
+    }
+
+    /// Has a feed trimmed and measured soon. That waits for a writer who holds its stream.
+    pub(crate) fn review_feed(&self, open: &OpenFeed) {
+        if !open.counters.needs_review.swap(true, Ordering::SeqCst) {
+            self.recording.journal.ring();
+        }
+    }
+
+    /// Notes that a stream is being written, because it may be that of a feed.
+    #[inline]
+    pub(crate) fn note_stream_write(&self, database: KeyspaceId, key: &[u8]) {
+        if self.is_recording()
+            && let Some(open) = self.readers().feed_at(database, key)
+        {
+            self.review_feed(open);
+        }
+    }
+
+    /// Notes that a client has a stream up to an id, because a snapshot may wait for it.
+    pub(crate) fn note_stream_read(&self, database: KeyspaceId, key: &[u8], after: StreamId) {
+        if !self.is_recording() {
+            return;
+        }
+        let readers = self.readers();
+        if let Some(open) = readers.feed_at(database, key).filter(|it| it.feed.stream == key) {
+            *lock(&open.counters.read_after) = after;
+        }
     }
 
     pub(crate) fn readers(&self) -> Arc<Readers> {

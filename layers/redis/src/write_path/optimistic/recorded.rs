@@ -41,8 +41,11 @@ impl CommitGuard<'_> {
         let mut tally = Tally::default();
         for KeyWrite { name, is_described, .. } in set.keys() {
             let coverage = record.readers.coverage(name.keyspace, &name.key);
-            if coverage.is_feed && !is_stream(transaction, name).await? {
-                return Err(IS_FEED);
+            if let Some(open) = record.readers.feed_at(name.keyspace, &name.key) {
+                if !is_stream(transaction, name).await? {
+                    return Err(IS_FEED);
+                }
+                store.review_feed(open);
             }
             if coverage.is_recorded && !is_described {
                 let key = WholeKey { name: name.clone(), reason: WholeReason::Written };

@@ -18,8 +18,9 @@ use super::overlay::Overlay;
 use super::tally::Tally;
 use crate::concurrency::Boxed;
 use crate::concurrency::key_name::KeyName;
-use crate::layout::feeds::Feed;
 use crate::layout::type_name::KeyType;
+use crate::listeners::feed_counters::Amount;
+use crate::listeners::readers::OpenFeed;
 use crate::store::Store;
 
 /// A key whose whole value a commit records.
@@ -66,8 +67,8 @@ pub(crate) trait Lookups: Send + Sync {
         tally: &'a mut Tally,
     ) -> Boxed<'a, Vec<u8>>;
 
-    /// How many more entries a feed takes before it is full. It may be negative.
-    fn room<'a>(&self, store: &'a Store, feed: &'a Feed) -> Boxed<'a, i64>;
+    /// How much more a feed takes before it is full.
+    fn room<'a>(&self, store: &'a Store, open: &'a OpenFeed) -> Boxed<'a, Amount>;
 }
 
 impl Store {

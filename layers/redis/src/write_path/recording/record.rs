@@ -18,6 +18,7 @@ use crate::layout::journal::{
     LEASE_KEY, OPERATION, RING_HEAD_BYTES_MAX, RecordHead, head_key, part_key, ring_key,
 };
 use crate::layout::keyspaces::JOURNAL;
+use crate::listeners::feed_counters::Amount;
 use crate::listeners::follow::Followers;
 use crate::listeners::readers::{OpenFeed, Readers};
 use crate::store::Store;
@@ -127,7 +128,8 @@ impl<'s> Record<'s> {
         if written.is_ok()
             && let Some(number) = self.number.take()
         {
-            let waiting = self.store.recording().journal.settle(number, Some(&self.head));
+            let waiting =
+                self.store.recording().journal.settle(number, Some(&self.head), self.is_in_ring);
             Followers::delay_writer(waiting / RECORDS_PER_DELAY);
         }
     }
@@ -157,12 +159,15 @@ impl<'s> Record<'s> {
             let mut full = SmallVec::<[&OpenFeed; 2]>::new();
             for open in readers.feeds_taking(&change) {
                 feeds += 1;
-                if !self.takes_room(open) {
+                if change.feed.is_none() {
+                    open.counters.watch.note(&change);
+                }
+                if !self.takes_room(open, &change) {
                     full.push(open);
                 }
             }
             for open in full {
-                self.look_for_room(open).await?;
+                self.look_for_room(open, change.entry_bytes()).await?;
             }
             if feeds == 0 {
                 continue;
@@ -205,11 +210,11 @@ impl<'s> Record<'s> {
 
     /// Counts an entry of a feed. Returns `false` if the feed may be full. A commit is taken whole
     /// if there is room for its first entry.
-    fn takes_room(&mut self, open: &OpenFeed) -> bool {
+    fn takes_room(&mut self, open: &OpenFeed, change: &Change<'_>) -> bool {
         if open.feed.options.when_full != WhenFull::Refuse {
             return true;
         }
-        let has_room = open.counters.room.fetch_sub(1, Ordering::Relaxed) > 0;
+        let has_room = open.counters.take_room(change.entry_bytes());
         if self.is_upkeep || self.admitted.contains(&open.feed.id) {
             return true;
         }
@@ -219,19 +224,25 @@ impl<'s> Record<'s> {
 
     /// Consumers may have made room since it was counted.
     #[cold]
-    fn look_for_room<'a>(&'a self, open: &'a OpenFeed) -> Boxed<'a, ()> {
+    fn look_for_room<'a>(&'a self, open: &'a OpenFeed, bytes: usize) -> Boxed<'a, ()> {
         Box::pin(async move {
-            let room = self.store.lookups().room(self.store, &open.feed).await?;
-            open.counters.room.store(room.max(1) - 1, Ordering::Relaxed);
-            if room > 0 {
+            let room = self.store.lookups().room(self.store, open).await?;
+            open.counters.set_room(room.minus(Amount::new(1, bytes)));
+            if room.is_positive() {
                 return Ok(());
             }
             open.counters.refused_writes.fetch_add(1, Ordering::Relaxed);
             let name = open.feed.name.escape_ascii();
-            let max_len = open.feed.options.max_len;
+            let options = &open.feed.options;
+            let limit = match room.entries {
+                ..=0 => format!("{} entries", options.max_len),
+                _ => {
+                    format!("{} bytes of entries", self.store.bytes_max_of_feed(options.max_bytes))
+                }
+            };
             let text = format!(
-                "FEEDFULL the feed '{name}' has {max_len} entries that are not acknowledged, so its \
-                 keys take no writes"
+                "FEEDFULL the feed '{name}' has {limit} that are not acknowledged, so its keys take \
+                 no writes"
             );
             Err(Refusal::Text(text.into()))
         })
@@ -241,8 +252,9 @@ impl<'s> Record<'s> {
     #[cold]
     fn write_part(&mut self) -> Boxed<'_, ()> {
         Box::pin(async move {
-            let key = part_key(self.take_number().await?, self.parts);
-            self.put(&key, &self.head).await?;
+            let number = self.take_number().await?;
+            self.store.recording().journal.add_part(number, self.head.len());
+            self.put(&part_key(number, self.parts), &self.head).await?;
             self.parts += 1;
             self.head.clear();
             self.store.pause().await;
@@ -291,7 +303,7 @@ impl Drop for Record<'_> {
     fn drop(&mut self) {
         self.capturing.end(&self.readers, false);
         if let Some(number) = self.number {
-            self.store.recording().journal.settle(number, None);
+            self.store.recording().journal.settle(number, None, false);
         }
     }
 }

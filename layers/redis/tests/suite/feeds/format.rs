@@ -2,6 +2,8 @@
 //!
 //! `FERROKIT_FIXTURE_FEEDS=FILE` makes the test write a fixture of the present format.
 
+use std::time::Duration;
+
 use ferrokit_engine::{Durability, KeyspaceId, WriteOptions};
 use ferrokit_redis::End;
 use ferrokit_redis::feeds::{FeedOptions, FeedStart, WhenFull};
@@ -20,10 +22,14 @@ fn options() -> FeedOptions {
     FeedOptions::default().prefix("k").keep(500, WhenFull::Refuse).with_old_values()
 }
 
-fn check(fixture: &[u8]) {
+fn with_limits() -> FeedOptions {
+    options().keep_bytes(1 << 20).keep_for(Duration::from_secs(3600)).keep_until_acknowledged()
+}
+
+fn check(fixture: &[u8], options: &FeedOptions) {
     let case = load(fixture);
     case.host.wait(case.store.open_feeds()).unwrap();
-    assert_eq!(case.host.wait(case.store.feeds()).unwrap()[0].options, options());
+    assert_eq!(case.host.wait(case.store.feeds()).unwrap()[0].options, *options);
     assert_eq!(pushed(&case)["k-list"].len(), 5);
     // A fixture has no expiries.
     let options = WriteOptions::with_durability(Durability::Memory);
@@ -36,14 +42,19 @@ fn check(fixture: &[u8]) {
 
 #[test]
 fn format_0_is_relayed() {
-    check(include_bytes!("format-0.bin"));
-    check(include_bytes!("format-timers.bin"));
+    check(include_bytes!("format-0.bin"), &options());
+    check(include_bytes!("format-timers.bin"), &options());
+}
+
+#[test]
+fn format_1_has_the_further_limits() {
+    check(include_bytes!("format-1.bin"), &with_limits());
 }
 
 #[test]
 fn the_present_format_makes_a_fixture() {
     let case = open("memory:", SimMachine::new(5));
-    case.run(async |db| db.create_feed(FEED, options(), FeedStart::Now).await).unwrap();
+    case.run(async |db| db.create_feed(FEED, with_limits(), FeedStart::Now).await).unwrap();
     case.run(async |db| set_for(db, b"k-short", 5000).await).unwrap();
     advance(&case).unwrap();
     case.run(async |db| {
@@ -53,5 +64,5 @@ fn the_present_format_makes_a_fixture() {
         db.delete(&[b"k-hash"]).await
     })
     .unwrap();
-    check(&save_keyspaces(&case, &KEYSPACES, "FERROKIT_FIXTURE_FEEDS"));
+    check(&save_keyspaces(&case, &KEYSPACES, "FERROKIT_FIXTURE_FEEDS"), &with_limits());
 }

@@ -3,6 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod format;
+mod retention;
+mod snapshots;
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -294,8 +296,11 @@ fn a_snapshot_waits_while_its_feed_is_full() {
         db.create_feed(FEED, options, FeedStart::Snapshot).await
     })
     .unwrap();
-    assert!((10..300).contains(&entries(&case).len()));
-    case.run(async |db| db.alter_feed(FEED, |options| options.max_len = 2000).await).unwrap();
+    assert_eq!(entries(&case).len(), 5);
+    // Nobody makes room, so the consumer may be waiting for more.
+    pass(&case, 60_000);
+    assert_eq!(entries(&case).len(), 10);
+    case.run(async |db| db.alter_feed(FEED, |options| options.max_len = 2004).await).unwrap();
     assert_eq!(entries(&case).len(), 1001);
 }
 

@@ -109,7 +109,7 @@ pub(super) fn memory(cx: &Context<'_>, out: &mut Text) {
     }
     out.field("mem_fragmentation_ratio", format_args!("{:.2}", ratio(resident, used)));
     out.field("mem_fragmentation_bytes", resident.cast_signed() - used.cast_signed());
-    out.field("mem_not_counted_for_evict", 0);
+    out.field("mem_not_counted_for_evict", cx.services.persistence.backlog_bytes());
     out.field("mem_replication_backlog", 0);
     out.field("mem_total_replication_buffers", 0);
     out.field("mem_clients_slaves", 0);
