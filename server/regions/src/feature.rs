@@ -55,7 +55,7 @@ impl Feature for Regions {
     }
 
     fn reconfigure(&self, services: &Services, subsystem: Subsystem) -> Result<(), Problem> {
-        if subsystem == Subsystem::Feature {
+        if matches!(subsystem, Subsystem::Feature | Subsystem::DataLimit) {
             self.tune(&services.server().settings);
         }
         Ok(())

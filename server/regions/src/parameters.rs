@@ -26,7 +26,7 @@ ferrokit_server_core::parameters! {
     /// Where other regions reach this server; empty: at its own address and port.
     "region-announce" Change::Applied(Subsystem::Router), announce: Text =
         Text::checked("", "HOST:PORT", check_address);
-    /// The commits that are kept for a region that is behind. Beyond that, the regions merge their states.
+    /// The commits that are kept for a region that is behind, up to a quarter of `maxmemory`. Beyond that, the regions merge their states.
     "region-log-size" Change::Applied(Subsystem::Feature), log_size: Memory = Memory::new(256 << 20, 0, 1 << 50);
     /// Milliseconds for which a change keeps its metadata, at least.
     "region-settle-time" Change::Applied(Subsystem::Feature), settle_time: Number = Number::new(30_000, 1, INT);

@@ -2,6 +2,7 @@
 //!
 //! Neither side waits for an answer. Only the connection's buffers slow a sender down.
 
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ pub(super) struct Link {
     pub(super) rank: Rank,
     output: tokio::sync::Mutex<Output>,
     has_ended: watch::Sender<bool>,
+    /// The first commit of the log that it has yet to send, if it sends any.
+    pub(super) unsent: AtomicU64,
     inbox: Mutex<Inbox>,
 }
 
@@ -129,6 +132,7 @@ impl Primary {
             rank,
             output: tokio::sync::Mutex::new(connection.output),
             has_ended: watch::Sender::new(false),
+            unsent: AtomicU64::new(u64::MAX),
             inbox: Mutex::new(Inbox { last_arrival: self.now(), ..Inbox::default() }),
         });
         let mut input = connection.input;

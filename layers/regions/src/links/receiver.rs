@@ -1,5 +1,7 @@
 //! The receiving half of a link: it takes batches, marks, gossip and chunks in their order.
 
+use std::time::Duration;
+
 use ferrokit_primitives::leb128;
 use tokio::sync::{mpsc, watch};
 
@@ -8,10 +10,15 @@ use super::link::Link;
 use super::message::{Ack, Batch, Chunk, Mark, Message, Progress, unexpected};
 use crate::Result;
 use crate::crdt::EncodedDelta;
+use crate::keys::may_need_steps;
 use crate::state::{Heard, Mesh, Record, failure};
 
 /// Batches that have queued up are joined together, up to this size.
 const GATHERED_BYTES_MAX: usize = 64 << 10;
+
+/// A link ends so long after a batch that it has passed over. Its acknowledgement leaves meanwhile,
+/// and a merge that meets the value again is not repeated more often.
+const PASSING_TIME: Duration = Duration::from_secs(1);
 
 pub(super) struct Receiver<'a> {
     primary: &'a Primary,
@@ -64,8 +71,15 @@ impl<'a> Receiver<'a> {
             if !is_merged {
                 self.note_gaps().await?;
             }
-            let Some(_step) = self.primary.step(self.link.own.term).await? else { return Ok(()) };
-            let applied = keys.apply(store, &commits).await?;
+            let Some(step) = self.primary.step(self.link.own.term).await? else { return Ok(()) };
+            let applied = match keys.apply(store, &commits).await {
+                Err(refusal) if may_need_steps(&refusal) => {
+                    drop(step);
+                    self.pass_over(batch).await?;
+                    return Err(refusal);
+                }
+                applied => applied?,
+            };
             self.primary.site.note_applied(commits.len());
             if applied.needs_merge && !batch.merges_all && !self.awaits_merge {
                 self.awaits_merge = true;
@@ -83,6 +97,16 @@ impl<'a> Receiver<'a> {
         {
             state.seen.raise(self.link.peer.writer, time);
         }
+        Ok(())
+    }
+
+    /// Gives up a batch with a value that this store cannot hold. The next link goes on behind it,
+    /// and merges. So later writes arrive, and the merge ends once that value is gone.
+    async fn pass_over(&self, batch: &Batch) -> Result<()> {
+        self.note_gaps().await?;
+        let progress = Progress { merge: None, ..batch.progress };
+        self.applied.send_replace(Ack { progress, demands: self.demands + 1 });
+        self.link.unless_ended(tokio::time::sleep(PASSING_TIME)).await;
         Ok(())
     }
 

@@ -96,7 +96,8 @@ impl State {
             return record.is_alone();
         }
         let has_marked = |session: &Session| mark_of(session) >= Some(record.round);
-        self.is_marked() && record.peers().all(|(name, _)| self.sessions.cover(name, &has_marked))
+        let is_ready = |name| self.sessions.cover(name, &has_marked) || !record.must_await(name);
+        self.is_marked() && record.peers().all(|(name, _)| is_ready(name))
     }
 }
 

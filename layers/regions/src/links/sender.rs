@@ -1,6 +1,7 @@
 //! The sending half of a link: the log, merges, marks, gossip, and copies for a stale peer.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ferrokit_engine::KeyspaceId;
@@ -63,6 +64,9 @@ impl<'a> Sender<'a> {
 
     pub(super) async fn run(mut self) -> Result<()> {
         let Self { primary, link, .. } = self;
+        if link.is_live() {
+            link.unsent.store(self.progress.position, Ordering::Relaxed);
+        }
         if link.is_live() && self.progress.position >= primary.log.first() {
             // Tells an idle peer whether the session resumes.
             self.send_batch(Vec::new(), None).await?;
@@ -124,6 +128,7 @@ impl<'a> Sender<'a> {
             self.note_gap();
         }
         self.progress.position = commits.numbers.end;
+        self.link.unsent.store(self.progress.position, Ordering::Relaxed);
         let has_backlog = commits.numbers.end < end;
         let is_long = commits.numbers.end - commits.numbers.start >= BACKLOG_COMMITS_MIN
             || commits.bytes.len() >= BACKLOG_BYTES_MIN;

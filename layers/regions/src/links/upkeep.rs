@@ -1,11 +1,14 @@
 //! The jobs that settle shadows, trim the log, and keep the record current.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
 use super::primary::State;
+use super::sessions::Session;
 use super::{PeerState, Primary};
+use crate::log::Retention;
 use crate::state::{About, Acknowledged, Record};
 use crate::{Result, shadows};
 
@@ -14,6 +17,8 @@ const TRIM_INTERVAL: Duration = Duration::from_millis(4);
 const QUIET_TRIM_INTERVAL: Duration = Duration::from_millis(100);
 /// After this long without commits, the log's ring is emptied.
 const QUIET_TIME: Duration = Duration::from_secs(1);
+/// The log keeps at most so much while the engine is full.
+const SCARCE_LOG_BYTES: u64 = 256 << 10;
 const RECORD_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Primary {
@@ -143,14 +148,27 @@ impl Primary {
 
     async fn trim(&self, is_quiet: bool) -> Result<()> {
         let _gate = self.gate.read().await;
-        let (needed, bytes_max) = {
+        let mut retention = {
             let mut state = self.state();
             self.refresh_acknowledged(&mut state);
             state.sessions.drop_merges_before(self.log.first());
-            let lowest = state.acknowledged.values().map(|known| known.position).min();
-            (lowest.filter(|_| state.record.stale.is_none()), state.tuning.log_bytes_max)
+            let record = &state.record;
+            let awaited = state.acknowledged.iter().filter(|(name, _)| record.must_await(name));
+            let lowest = awaited.map(|(_, known)| known.position).min();
+            let links = state.sessions.iter().filter_map(Session::link);
+            let unsent = links.map(|link| link.unsent.load(Relaxed)).min().unwrap_or(u64::MAX);
+            let needed = lowest.filter(|_| record.stale.is_none()).unwrap_or(self.log.next());
+            Retention {
+                acknowledged: needed.min(unsent),
+                unsent,
+                bytes_max: state.tuning.log_bytes_max,
+            }
         };
-        self.log.maintain(&self.store, needed.unwrap_or(self.log.next()), bytes_max).await?;
+        if self.store.backlogs().lack_space() {
+            // A merge replaces what is dropped, and the clients need the space.
+            retention.bytes_max = retention.bytes_max.min(SCARCE_LOG_BYTES);
+        }
+        self.log.retain(&self.store, retention).await?;
         if is_quiet {
             self.log.empty_ring(&self.store).await?;
         }
@@ -168,7 +186,9 @@ impl Primary {
 
 impl State {
     fn awaits_merge_of(&self, name: &str) -> bool {
-        self.record.has_peer(name) && !self.sessions.cover(name, &|it| it.is_up() && it.is_whole)
+        self.record.has_peer(name)
+            && self.record.must_await(name)
+            && !self.sessions.cover(name, &|it| it.is_up() && it.is_whole)
     }
 
     fn forget_mended_errors(&mut self) {

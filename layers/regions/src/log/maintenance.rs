@@ -13,13 +13,33 @@ use super::window::Segment;
 const LOOSE_COMMITS_MAX: usize = RING_ENTRIES as usize / 2;
 const LOOSE_BYTES_MAX: usize = 4 << 20;
 
+/// For a link that lags, the log exceeds its limit by up to so much.
+const GRACE_BYTES: u64 = 16 << 20;
+
+/// Which commits stay.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Retention {
+    /// All regions have the commits below this.
+    pub(crate) acknowledged: u64,
+    /// A link is about to send those from here on. A gap there would need a merge, and a gap in
+    /// each merge would keep a region from ever catching up.
+    pub(crate) unsent: u64,
+    pub(crate) bytes_max: u64,
+}
+
 impl Log {
     /// Drops the commits below `acknowledged` and the oldest beyond `bytes_max`, and frees the ring.
     /// Under load, call it every few milliseconds. It must not be cancelled.
     pub async fn maintain(&self, store: &Store, acknowledged: u64, bytes_max: u64) -> Result<()> {
+        self.retain(store, Retention { acknowledged, unsent: u64::MAX, bytes_max }).await
+    }
+
+    /// Like [`maintain`](Self::maintain), but it spares what a link is about to send.
+    pub(crate) async fn retain(&self, store: &Store, retention: Retention) -> Result<()> {
         // New commits must not keep it running.
         let end = self.next();
-        while self.maintain_step(store, acknowledged, bytes_max, end).await? {
+        while self.maintain_step(store, retention, end).await? {
+            self.account(&self.window());
             store.pause().await;
         }
         Ok(())
@@ -48,28 +68,35 @@ impl Log {
             window.is_emptying = false;
             written?;
             window.emptied = numbers.end;
+            numbers.for_each(|number| window.set_in_ring(number, None));
+            self.account(&window);
         }
     }
 
     /// Returns whether it has done anything.
-    async fn maintain_step(
-        &self,
-        store: &Store,
-        acknowledged: u64,
-        bytes_max: u64,
-        end: u64,
-    ) -> Result<bool> {
+    async fn maintain_step(&self, store: &Store, retention: Retention, end: u64) -> Result<bool> {
+        let Retention { acknowledged, unsent, bytes_max } = retention;
         let _alone = self.moving.write().await;
-        let is_too_long = self.bytes() > bytes_max;
+        let excess = self.bytes().saturating_sub(bytes_max);
+        // The commits below this may go to make room.
+        let spared = match excess {
+            0 => 0,
+            1..=GRACE_BYTES => unsent,
+            _ => u64::MAX,
+        };
         let oldest = self.window().segments.front().cloned();
         let packed = self.window().packed;
         match oldest {
-            Some(segment) if is_too_long || segment.numbers.end <= acknowledged => {
+            Some(segment) if segment.numbers.end <= acknowledged.max(spared) => {
                 self.drop_segment(store, &segment).await.map(|()| true)
             }
             _ if packed >= end => Ok(false),
             None if packed < acknowledged => self.drop_loose(store, acknowledged).await,
-            None if is_too_long => self.drop_loose(store, end).await,
+            None if packed < spared => {
+                // A quarter more, so that the next commits need no step.
+                let enough = self.window().end_of_loose(excess + bytes_max / 4);
+                self.drop_loose(store, enough.min(spared)).await
+            }
             _ if self.has_many_loose() => self.pack(store).await,
             _ => Ok(false),
         }

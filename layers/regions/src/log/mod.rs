@@ -18,11 +18,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use ferrokit_engine::{Error, UnixMillis, WriteBatch};
 use ferrokit_primitives::lock;
+use ferrokit_redis::backlog::Share;
 use ferrokit_redis::keyspaces::REGION;
 use ferrokit_redis::{Result, Store};
 use tokio::sync::Notify;
 
 use self::format::{MARGIN_BYTES, entry_key, push_entry_end};
+pub(crate) use self::maintenance::Retention;
 pub use self::reading::Commits;
 use self::window::Window;
 
@@ -33,13 +35,17 @@ pub struct Log {
     /// Keeps maintenance from moving entries while they are read from the engine.
     moving: tokio::sync::RwLock<()>,
     ended: Notify,
+    share: Share,
 }
 
 impl Log {
     /// Finds the commits of earlier writers.
     pub async fn open(store: &Store) -> Result<Self> {
         let window = Mutex::new(reading::recover(store).await?);
-        Ok(Self { window, moving: Default::default(), ended: Notify::new() })
+        let share = store.backlogs().share();
+        let log = Self { window, moving: Default::default(), ended: Notify::new(), share };
+        log.account(&log.window());
+        Ok(log)
     }
 
     /// Takes the next number, while the commit holds its keys. No later commit can be read before
@@ -66,7 +72,10 @@ impl Log {
             return Err(Error::invalid("regions", why).into());
         }
         let held = Arc::from(commit.as_slice());
-        let (place, time) = self.window().fill(number, held);
+        let mut window = self.window();
+        let (place, time) = window.fill(number, held);
+        self.account(&window);
+        drop(window);
         push_entry_end(commit, number, time);
         batch.put(REGION, &entry_key(number, place), commit, None);
         commit.clear();
@@ -111,6 +120,11 @@ impl Log {
             }
             ended.await;
         }
+    }
+
+    /// Tells the store what the log takes, so that it does not count as data.
+    fn account(&self, window: &Window) {
+        self.share.set(window.backlog_bytes());
     }
 
     fn window(&self) -> MutexGuard<'_, Window> {

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use ferrokit_engine::UnixMillis;
+use ferrokit_redis::backlog::{BacklogBytes, RingBytes};
 
 use super::format::{Place, RING_COMMIT_BYTES_MAX, RING_ENTRIES};
 
@@ -41,6 +42,7 @@ pub(super) struct Window {
     pub(super) emptied: u64,
     /// While entries of the ring are deleted, no commit gets into it.
     pub(super) is_emptying: bool,
+    ring_bytes: RingBytes,
     is_awaited: bool,
 }
 
@@ -57,6 +59,17 @@ impl Window {
         self.segment_bytes + self.loose_bytes as u64
     }
 
+    /// A loose commit in the ring counts twice, so that the log is never taken for data.
+    pub(super) fn backlog_bytes(&self) -> BacklogBytes {
+        let held = self.loose_bytes.min(HELD_BYTES_MAX) as u64;
+        BacklogBytes { stored: self.bytes() + self.ring_bytes.sum(), held }
+    }
+
+    /// Notes the length of the commit that now lies in a place of the ring.
+    pub(super) fn set_in_ring(&mut self, number: u64, len: Option<usize>) {
+        self.ring_bytes.set((number % RING_ENTRIES) as usize, len);
+    }
+
     pub(super) fn reserve(&mut self, time: UnixMillis) -> u64 {
         self.loose.push_back(Loose { time, has_ended: false, place: None, len: 0, held: None });
         self.next() - 1
@@ -68,6 +81,9 @@ impl Window {
         let is_free = index < RING_ENTRIES && !self.is_emptying;
         let fits = is_free && commit.len() <= RING_COMMIT_BYTES_MAX;
         let place = if fits { Place::Ring } else { Place::Alone };
+        if fits {
+            self.set_in_ring(number, Some(commit.len()));
+        }
         self.loose_bytes += commit.len();
         let loose = &mut self.loose[index as usize];
         loose.place = Some(place);
@@ -96,6 +112,16 @@ impl Window {
     pub(super) fn ended_from(&self, number: u64) -> impl Iterator<Item = &Loose> {
         let skipped = number.saturating_sub(self.packed) as usize;
         self.loose.iter().skip(skipped).take_while(|it| it.has_ended)
+    }
+
+    /// The number behind the oldest loose commits that have so many bytes together.
+    pub(super) fn end_of_loose(&self, bytes: u64) -> u64 {
+        let mut sum = 0;
+        let is_enough = |loose: &Loose| {
+            sum += loose.len as u64;
+            sum >= bytes
+        };
+        self.loose.iter().position(is_enough).map_or(self.next(), |it| self.packed + it as u64 + 1)
     }
 
     /// The first segment that has this number or a later one.

@@ -122,6 +122,17 @@ impl Record {
         self.mesh.peers_of(&self.name)
     }
 
+    /// Returns whether the rounds and the log wait for a peer. They need not if it shares no key with
+    /// this region, and a third one shares keys with both: that keeps the two within two rounds.
+    pub(crate) fn must_await(&self, name: &str) -> bool {
+        let overlap = |one: &Scope, other: &Scope| !one.intersection(other).is_empty();
+        let Some((_, About { scope, .. })) = self.peers().find(|(peer, _)| *peer == name) else {
+            return true;
+        };
+        let joins_both = |third: &Scope| overlap(third, scope) && overlap(third, &self.scope);
+        overlap(scope, &self.scope) || !self.peers().any(|(_, third)| joins_both(&third.scope))
+    }
+
     pub(crate) fn has_peers(&self) -> bool {
         self.mesh.has_peers_of(&self.name)
     }

@@ -13,6 +13,10 @@ pub(crate) const OPERATION: &str = "--region";
 /// The value of `region` that makes a store a plain one again.
 const PLAIN: &str = "no";
 
+/// The log keeps at most this share of `maxmemory`, unless that is less than these bytes.
+const LOG_SHARE: u64 = 4;
+const LOG_BYTES_MIN: u64 = 256 << 10;
+
 /// The name that the parameters give.
 pub(crate) fn configured_name(settings: &Settings) -> Option<String> {
     Some(settings.region().name.to_text()).filter(|name| !name.is_empty() && name != PLAIN)
@@ -80,10 +84,19 @@ pub async fn drop_restored_record(store: &Store) -> ferrokit_redis::Result<()> {
     Ok(())
 }
 
+/// The log does not count against `maxmemory`, so it stays small beside that.
+fn log_bytes_max(settings: &Settings) -> u64 {
+    let configured = settings.region().log_size.get();
+    match settings.maxmemory.get() {
+        0 => configured,
+        limit => configured.min((limit / LOG_SHARE).max(LOG_BYTES_MIN)),
+    }
+}
+
 pub(super) fn tuning(settings: &Settings) -> Tuning {
     Tuning {
         compresses: settings.region().compression.get(),
-        log_bytes_max: settings.region().log_size.get(),
+        log_bytes_max: log_bytes_max(settings),
         settle_time: Duration::from_millis(settings.region().settle_time.get_unsigned()),
         max_clock_skew: Duration::from_millis(settings.region().max_clock_skew.get_unsigned()),
     }

@@ -1,5 +1,6 @@
 //! Real regions, linked by pipes, in paused time.
 
+mod backlogs;
 mod documents;
 mod failures;
 mod format;

@@ -35,6 +35,8 @@ pub(super) struct Network {
     pub(super) delay: Duration,
     /// How long each byte occupies its direction of a connection.
     pub(super) byte_time: Duration,
+    /// Whether a busy wire makes its sender wait. Otherwise it has a queue without end.
+    pub(super) pushes_back: bool,
     /// Changes one bit of the next bytes.
     pub(super) damages: bool,
     /// The bytes of the connections to each dialed address.
@@ -150,6 +152,9 @@ impl Wire {
         let mut buffer = vec![0; PIPE_BYTES];
         let mut has_lost = false;
         while let Ok(len @ 1..) = from.read(&mut buffer).await {
+            if self.network.lock().unwrap().pushes_back {
+                sleep_until(idle_from).await;
+            }
             let mut network = self.network.lock().unwrap();
             if network.is_cut(&self.ends) {
                 has_lost = true;

@@ -118,7 +118,7 @@ impl Server {
         entries
     }
 
-    fn db<'a>(&'a self, tally: &'a mut Tally) -> Db<'a> {
+    pub(super) fn db<'a>(&'a self, tally: &'a mut Tally) -> Db<'a> {
         self.store.db(DATABASE, ClientId::default(), tally)
     }
 }

@@ -25,8 +25,9 @@ pub(super) fn prefixes(prefixes: &[&str]) -> Scope {
 pub(super) struct World {
     network: Arc<Mutex<Network>>,
     pub(super) servers: BTreeMap<String, Server>,
-    /// These three hold for the servers that start later.
+    /// These four hold for the servers that start later.
     pub(super) scopes: BTreeMap<&'static str, Scope>,
+    pub(super) engines: BTreeMap<&'static str, &'static str>,
     pub(super) tuning: Tuning,
     pub(super) clock_ahead_ms: u64,
     start: Instant,
@@ -47,6 +48,7 @@ impl World {
             network: Arc::default(),
             servers: BTreeMap::new(),
             scopes: BTreeMap::new(),
+            engines: BTreeMap::new(),
             tuning: Tuning { settle_time: Duration::from_millis(256), ..Tuning::default() },
             clock_ahead_ms: 0,
             start: Instant::now(),
@@ -97,7 +99,8 @@ impl World {
         self.seed = self.seed.wrapping_add(1);
         let mut host = SimMachine::new(self.seed).threaded_host();
         host.env.clock = Arc::new(PausedClock { start: self.start, ahead_ms: self.clock_ahead_ms });
-        let engine = ferrokit_engines::open(&host, "memory:").unwrap();
+        let url = self.engines.get(region_of(address)).unwrap_or(&"memory:");
+        let engine = ferrokit_engines::open(&host, url).unwrap();
         let mut store = Store::new(engine, &host.env);
         store.register_type(ferrokit_json::Json).unwrap();
         let store = Arc::new(store);
