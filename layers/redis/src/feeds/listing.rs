@@ -2,8 +2,9 @@
 //! otherwise only their expiries.
 //!
 //! A sweep finds the keys. A commit locks a few of them and records their values, so each has its
-//! place among the changes of its key. A large collection takes several commits. Only the beginning and the end are stored: a cursor means
-//! nothing to another engine, so the sweep begins again after a restart or a failover.
+//! place among the changes of its key. A large collection takes several commits. Only the
+//! beginning and the end are stored: a cursor means nothing to another engine, so the sweep begins
+//! again after a restart or a failover.
 
 use std::collections::hash_map::Entry as Place;
 use std::sync::atomic::Ordering;

@@ -155,7 +155,7 @@ impl Store {
         }
     }
 
-    /// Has a feed trimmed and measured soon. That waits for a writer who holds its stream.
+    /// Has a feed trimmed and measured soon. The review waits until no commit holds its stream.
     pub(crate) fn review_feed(&self, open: &OpenFeed) {
         if !open.counters.needs_review.swap(true, Ordering::SeqCst) {
             self.recording.journal.ring();
