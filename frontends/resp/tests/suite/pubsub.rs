@@ -200,17 +200,25 @@ fn a_push_is_never_inside_a_reply_nor_behind_the_end_of_its_subscription() {
             }
         });
         let _end = SetOnDrop(&over);
-        let mut messages = 0;
-        for _ in 0..200 {
-            one.send(b"SUBSCRIBE c\r\nGET big\r\nMGET big none big\r\nUNSUBSCRIBE c\r\nPING\r\n");
+        let begin = "SUBSCRIBE c\r\nGET big\r\nMGET big none big\r\n";
+        let end = "UNSUBSCRIBE c\r\nPING\r\n";
+        for round in 0..200 {
+            // The server may run a whole pipeline while the publisher has no turn. So every other
+            // round stays subscribed until a message has come.
+            let mut awaits_message = round % 2 == 0;
+            let pipeline = if awaits_message { begin.to_owned() } else { format!("{begin}{end}") };
+            one.send(pipeline.as_bytes());
             let mut replies = Vec::new();
             while replies.last().is_none_or(|it| *it != Value::Text("PONG".into())) {
                 let value = one.read_value();
                 let is_message =
                     matches!(&value, Value::Array(it) if it[0] == Value::Text("message".into()));
                 if is_message {
-                    messages += 1;
                     assert!((1..=3).contains(&replies.len()), "after {replies:?}");
+                    if awaits_message {
+                        awaits_message = false;
+                        one.send(end.as_bytes());
+                    }
                 } else {
                     replies.push(value);
                 }
@@ -220,7 +228,6 @@ fn a_push_is_never_inside_a_reply_nor_behind_the_end_of_its_subscription() {
             assert!(replies[1] == big, "a reply was torn");
             assert!(replies[2] == Value::Array(vec![big.clone(), Value::Null, big]), "torn");
         }
-        assert!(messages > 0, "no message ever came");
     });
 }
 
