@@ -88,6 +88,11 @@ class Client:
             return connection.ask("WAIT", 1, WAIT_MILLIS) != b"0"
         except OSError:
             return False
+        except Refused as error:
+            # A planned handover may have made it a replica since the write.
+            if "WAIT cannot be used with replica" not in str(error):
+                raise
+            return False
 
     def missing(self, keys: Sequence[str]) -> list[str]:
         self.ranges = []
