@@ -151,8 +151,12 @@ def resharding_alone(world: World) -> None:
     regions[1].ask("SET", "of us", 1)
     join(*regions)
     wait_until_equal(*regions)
-    keys = sum(int(primary.text("DBSIZE")) for primary in eu.primaries())
-    expect(keys == len(KEYS) + 1, f"the regions have {keys} keys")
+
+    def count_keys() -> int:
+        return sum(int(primary.text("DBSIZE")) for primary in eu.primaries())
+
+    # The source of a move counts its keys until it has deleted them.
+    wait_until(lambda: count_keys() == len(KEYS) + 1, lambda: f"no key is lost or doubled: there are {count_keys()}")
     wait_until_settled(*regions)
 
 
