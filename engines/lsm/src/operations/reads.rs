@@ -51,17 +51,23 @@ struct ReadPoint<'a> {
     sequence: u64,
     snapshot: Option<&'a SnapshotPoint>,
     queued_expiries: QueuedExpiries,
+    /// Expired versions that this read has met, and must remove before it completes.
+    unremoved: Vec<ExpiredVersion>,
 }
 
 impl<'a> ReadPoint<'a> {
     fn of(tree: &Tree, at: ReadAt<'a>) -> Self {
         let queued_expiries = tree.expiry.queued();
         let (view, visible) = tree.read_point();
+        let unremoved = Vec::new();
         match at {
-            ReadAt::Now => Self { view, sequence: visible, snapshot: None, queued_expiries },
+            ReadAt::Now => {
+                Self { view, sequence: visible, snapshot: None, queued_expiries, unremoved }
+            }
             ReadAt::Snapshot(point) => {
                 let queued_expiries = QueuedExpiries::default();
-                Self { view, sequence: point.sequence, snapshot: Some(point), queued_expiries }
+                let sequence = point.sequence;
+                Self { view, sequence, snapshot: Some(point), queued_expiries, unremoved }
             }
         }
     }
@@ -102,13 +108,19 @@ impl<'a> ReadPoint<'a> {
 
     /// Removes expired entries that were found. A snapshot has a time of its own, and removes none.
     #[inline]
-    fn remove(&self, tree: &Tree, held: &HeldBlocks, expired: &mut Vec<ExpiredVersion>) {
+    fn remove(&mut self, tree: &Tree, held: &HeldBlocks, expired: &mut Vec<ExpiredVersion>) {
         if !expired.is_empty() {
             let expired = std::mem::take(expired);
             if self.snapshot.is_none() {
-                expiry::remove(tree, &self.view, self.sequence, held, expired);
+                let queued = expiry::remove(tree, &self.view, self.sequence, held, expired);
+                self.unremoved.extend(queued);
             }
         }
+    }
+
+    /// Waits until the expired entries that were found are removed.
+    async fn finish_removal(&mut self, tree: &Tree) {
+        expiry::remove_queued(tree, std::mem::take(&mut self.unremoved)).await;
     }
 
     fn key(&self, keyspace: KeyspaceId, key: &[u8]) -> HashedKey {
@@ -153,7 +165,7 @@ type VisitOne<'a> = dyn FnMut(Entry<'_>) + Send + 'a;
 
 fn try_get(
     tree: &Tree,
-    point: &ReadPoint<'_>,
+    point: &mut ReadPoint<'_>,
     key: &HashedKey,
     held: &HeldBlocks,
     visit: &mut impl FnMut(Found<'_>, &HeldBlocks) -> Result<(), Fault>,
@@ -211,33 +223,34 @@ fn get_version<'a>(
     if let Err(error) = check(tree, "lsm.get", keyspace, key) {
         return Op::err(error);
     }
-    let point = ReadPoint::of(tree, at);
+    let mut point = ReadPoint::of(tree, at);
     let key = point.key(keyspace, key);
     let mut held = HeldBlocks::default();
     let completion = options.completion;
     let seen = move |found: bool, ticket| Seen { found: usize::from(found), ticket };
-    match try_get(tree, &point, &key, &held, &mut visit) {
-        Ok(found) => tree
-            .core
-            .answer(completion, ticket_of(tree, &point, &key), |ticket| seen(found, ticket)),
-        Err(Fault::Failed(error)) => Op::err(error),
-        Err(Fault::Missing(mut missing)) => {
-            let point = point.unguarded();
-            Op::pending(async move {
-                count(&tree.counters.cold_reads);
-                let found = loop {
-                    held.fetch(&tree.cache, [missing]).await?;
-                    match try_get(tree, &point, &key, &held, &mut visit) {
-                        Ok(found) => break found,
-                        Err(Fault::Failed(error)) => return Err(error),
-                        Err(Fault::Missing(next)) => missing = next,
-                    }
-                };
-                let ticket = ticket_of(tree, &point, &key);
-                tree.core.answer(completion, ticket, |ticket| seen(found, ticket)).await
-            })
+    let mut attempt = match try_get(tree, &mut point, &key, &held, &mut visit) {
+        Ok(found) if point.unremoved.is_empty() => {
+            let ticket = ticket_of(tree, &point, &key);
+            return tree.core.answer(completion, ticket, |ticket| seen(found, ticket));
         }
-    }
+        Err(Fault::Failed(error)) => return Op::err(error),
+        attempt => attempt,
+    };
+    let mut point = point.unguarded();
+    Op::pending(async move {
+        count(&tree.counters.cold_reads);
+        let found = loop {
+            match attempt {
+                Ok(found) => break found,
+                Err(Fault::Failed(error)) => return Err(error),
+                Err(Fault::Missing(missing)) => held.fetch(&tree.cache, [missing]).await?,
+            }
+            attempt = try_get(tree, &mut point, &key, &held, &mut visit);
+        };
+        point.finish_removal(tree).await;
+        let ticket = ticket_of(tree, &point, &key);
+        tree.core.answer(completion, ticket, |ticket| seen(found, ticket)).await
+    })
 }
 
 type VisitMany<'a> = dyn FnMut(usize, Entry<'_>) + Send + 'a;
@@ -310,7 +323,7 @@ impl ManyKeys<'_> {
                 self.ticket = self.ticket.join(ticket_of(tree, point, key));
             }
         }
-        point.remove(tree, held, &mut self.expired);
+        self.point.remove(tree, held, &mut self.expired);
         Ok(cold)
     }
 
@@ -365,7 +378,7 @@ pub(crate) fn get_many<'a>(
         Ok(cold) => cold,
         Err(error) => return Op::err(error),
     };
-    if cold.is_empty() {
+    if cold.is_empty() && many.point.unremoved.is_empty() {
         return tree
             .core
             .answer(completion, many.ticket, |ticket| Seen { found: many.found, ticket });
@@ -374,6 +387,7 @@ pub(crate) fn get_many<'a>(
     Op::pending(async move {
         count(&tree.counters.cold_reads);
         many.read_cold(tree, cold, visit).await?;
+        many.point.finish_removal(tree).await;
         tree.core.answer(completion, many.ticket, |ticket| Seen { found: many.found, ticket }).await
     })
 }
@@ -431,13 +445,14 @@ impl ResumableScan {
 }
 
 /// Runs a scan to its end or to the next fault, and removes the expired entries that it meets.
+/// `None` if it goes on after their removal, which has to wait.
 fn run_resumable(
     tree: &Tree,
-    point: &ReadPoint<'_>,
+    point: &mut ReadPoint<'_>,
     scan: &mut ResumableScan,
     held: &HeldBlocks,
     visit: &mut VisitKeyed<'_>,
-) -> Result<ScanEnd, Fault> {
+) -> Result<Option<ScanEnd>, Fault> {
     loop {
         let end = scan.run(&point.view, held, visit);
         scan.scan.damage.drain(..).try_for_each(damage::skip)?;
@@ -451,7 +466,10 @@ fn run_resumable(
             {
                 note_empty_range(tree, deleted, point.sequence);
             }
-            return Ok(end);
+            return Ok(Some(end));
+        }
+        if !point.unremoved.is_empty() {
+            return Ok(None);
         }
     }
 }
@@ -459,7 +477,7 @@ fn run_resumable(
 /// Runs a scan to its end and fetches what is missing. `make` builds the answer.
 fn run_scan<'a, T: Send + 'a>(
     tree: &'a Tree,
-    point: ReadPoint<'a>,
+    mut point: ReadPoint<'a>,
     mut scan: ResumableScan,
     direction: Direction,
     completion: Completion,
@@ -474,25 +492,26 @@ fn run_scan<'a, T: Send + 'a>(
         }
         tree.core.answer(completion, ticket, |ticket| make(scan, end, ticket))
     };
-    match run_resumable(tree, &point, &mut scan, &held, visit) {
-        Ok(end) => finish(tree, &point, &scan, end),
-        Err(Fault::Failed(error)) => Op::err(error),
-        Err(Fault::Missing(mut missing)) => {
-            let point = point.unguarded();
-            Op::pending(async move {
-                count(&tree.counters.cold_reads);
-                let end = loop {
-                    held.fetch(&tree.cache, [missing]).await?;
-                    match run_resumable(tree, &point, &mut scan, &held, visit) {
-                        Ok(end) => break end,
-                        Err(Fault::Failed(error)) => return Err(error),
-                        Err(Fault::Missing(next)) => missing = next,
-                    }
-                };
-                finish(tree, &point, &scan, end).await
-            })
-        }
-    }
+    let mut attempt = match run_resumable(tree, &mut point, &mut scan, &held, visit) {
+        Ok(Some(end)) if point.unremoved.is_empty() => return finish(tree, &point, &scan, end),
+        Err(Fault::Failed(error)) => return Op::err(error),
+        attempt => attempt,
+    };
+    let mut point = point.unguarded();
+    Op::pending(async move {
+        count(&tree.counters.cold_reads);
+        let end = loop {
+            point.finish_removal(tree).await;
+            match attempt {
+                Ok(Some(end)) => break end,
+                Ok(None) => {}
+                Err(Fault::Failed(error)) => return Err(error),
+                Err(Fault::Missing(missing)) => held.fetch(&tree.cache, [missing]).await?,
+            }
+            attempt = run_resumable(tree, &mut point, &mut scan, &held, visit);
+        };
+        finish(tree, &point, &scan, end).await
+    })
 }
 
 #[expect(

@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use ferrokit_engine::{
-    Checkpoint, Durability, ErrorKind, Expiries, ExpiryListener, KeyspaceId, KvEngine, KvEngineExt,
-    Result, UnixMillis, WriteOptions,
+    Checkpoint, Direction, Durability, ErrorKind, Expiries, ExpiryListener, KeyRange, KeyspaceId,
+    KvEngine, KvEngineExt, KvRead, Ordered, ReadOptions, Result, ScanLimits, UnixMillis,
+    WriteOptions,
 };
 use ferrokit_lsm::{LsmConfig, LsmEngine, tools};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
@@ -127,6 +128,52 @@ fn a_removal_reads_the_list_and_no_data() {
     assert!(store.machine.read_count() - before <= 40);
     assert_eq!(store.expiring(), Some(3600));
     assert!(tools::verify(&store.close().host(), "data").unwrap().damage.is_empty());
+}
+
+/// Begins a read of 400 expired keys that waits for a block, and flushes before it goes on. Returns
+/// the number of reports by the time it completes.
+fn reports_of_a_read_across_a_flush<F: Future>(store: &Store, read: impl FnOnce() -> F) -> u32 {
+    store.machine.clock().set_wall(START.plus(400));
+    let read = read();
+    store.put(1000, None, &OS).unwrap();
+    store.host.wait(store.engine.flush()).unwrap();
+    assert_eq!(store.reports.0.load(Ordering::Relaxed), 0);
+    store.host.wait(read);
+    store.reports.0.load(Ordering::Relaxed)
+}
+
+#[test]
+fn a_read_across_a_flush_removes_what_it_found_expired() {
+    let options = ReadOptions::default();
+    let one = 5_u64.to_be_bytes();
+    let other = 300_u64.to_be_bytes();
+
+    let store = Store::with_table(400);
+    let visit = &mut |_: ferrokit_engine::Entry<'_>| {};
+    let get = || {
+        let visit = visit;
+        store.engine.get_with(KS, &one, &options, visit)
+    };
+    assert_eq!(reports_of_a_read_across_a_flush(&store, get), 1);
+
+    let store = Store::with_table(400);
+    let keys = [&one[..], &other];
+    let visit = &mut |_, _: ferrokit_engine::Entry<'_>| {};
+    let get_many = || {
+        let visit = visit;
+        store.engine.get_many_with(KS, &keys, &options, visit)
+    };
+    assert_eq!(reports_of_a_read_across_a_flush(&store, get_many), 2);
+
+    let store = Store::with_table(400);
+    let visit = &mut |_: &[u8], _: ferrokit_engine::Entry<'_>| {};
+    let limits = ScanLimits { entries: usize::MAX, bytes: usize::MAX };
+    let all = KeyRange::ALL;
+    let scan = || {
+        let visit = visit;
+        store.engine.scan_with(KS, &all, Direction::Forward, limits, &options, visit)
+    };
+    assert_eq!(reports_of_a_read_across_a_flush(&store, scan), 400);
 }
 
 #[test]

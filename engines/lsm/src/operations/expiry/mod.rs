@@ -6,8 +6,9 @@
 //! read waits for it. Each version gets one such tombstone, so that the change feed reports each
 //! expiry once.
 //!
-//! A version that cannot be removed at once goes into a queue for the expiry job, and reads treat
-//! it as absent. Flushes and compactions add the expired versions they find to the same queue.
+//! A version that cannot be removed at once goes into a queue, and reads treat it as absent. The
+//! read that met it then waits for its removal. If that fails, or the read is dropped, the expiry
+//! job removes it. Flushes and compactions add the expired versions they find to the same queue.
 //!
 //! | module | subject |
 //! |---|---|
@@ -19,7 +20,7 @@ mod due;
 mod listed;
 mod summary;
 
-use ferrokit_engine::{Durability, Entry, Result};
+use ferrokit_engine::{Durability, Entry, Result, UnixMillis};
 
 pub(crate) use self::due::remove_due;
 pub(crate) use self::listed::remove_listed;
@@ -52,7 +53,7 @@ pub(crate) fn has_expired(
 }
 
 /// Removes versions that an operation has treated as expired. They were the newest of their keys in
-/// `view` at `sequence`.
+/// `view` at `sequence`. Returns those that are only queued, for [`remove_queued`].
 #[cold]
 pub(crate) fn remove(
     tree: &Tree,
@@ -60,18 +61,33 @@ pub(crate) fn remove(
     sequence: u64,
     held: &HeldBlocks,
     mut expired: Vec<ExpiredVersion>,
-) {
+) -> Vec<ExpiredVersion> {
     // An operation may have met a version twice.
     expired.sort_unstable();
     expired.dedup();
+    let mut queued = Vec::new();
     for part in expired.chunks(REMOVED_AT_A_TIME) {
         for left in try_remove(tree, view, sequence, held, part) {
             tree.queue_expired(left.clone());
+            queued.push(left.clone());
         }
+    }
+    queued
+}
+
+/// Removes the versions that a read has queued. A failure leaves them to the expiry job, so that a
+/// full device fails no read.
+pub(crate) async fn remove_queued(tree: &Tree, queued: Vec<ExpiredVersion>) {
+    for part in queued.chunks(REMOVED_AT_A_TIME) {
+        // Reads treat them as absent, whatever the clock says.
+        if Box::pin(remove_listed(tree, part, None, UnixMillis(0))).await.is_err() {
+            return;
+        }
+        part.iter().for_each(|version| tree.expiry.remove(version));
     }
 }
 
-/// Returns the versions that the expiry job has to remove.
+/// Returns the versions that cannot be removed without waiting.
 fn try_remove<'e>(
     tree: &Tree,
     view: &View,
