@@ -25,6 +25,8 @@ use crate::state::slot_keys::{Key, Listing, has_keys, has_own_keys};
 const ATTEMPTS_MAX: u64 = 5;
 /// How long it waits for a map that the sender has already seen elsewhere.
 const LAG_TIME: Duration = Duration::from_secs(1);
+/// The release of a slot is an order too, and may take as long.
+const RELEASE_TIME: Duration = Duration::from_secs(10);
 const RANGES: &str = "range{start-slot:integer end-slot:integer}...";
 const FOR_EACH_SLOT: &str = "O(N) where N is the total number of hash slot arguments";
 
@@ -324,7 +326,7 @@ async fn delete(cx: &mut Context<'_>, mode: &Mode, slots: &SlotSet) -> Outcome {
     act(cx, mode, async |agent| {
         agent.order(order).await?;
         // So that an ADDSLOTS after the answer finds the slots free.
-        agent.await_view(LAG_TIME, |view| view.map.releases.is_empty()).await;
+        agent.await_view(RELEASE_TIME, |view| view.map.releases.is_empty()).await;
         Ok(())
     })
     .await
