@@ -96,6 +96,11 @@ pub trait Graph: Host {
     /// Whether this index can be used.
     fn has_index(&self, index: RangeIndex) -> bool;
 
+    /// Whether this index exists, even if it cannot be used yet.
+    fn defines_index(&self, index: RangeIndex) -> bool {
+        self.has_index(index)
+    }
+
     /// About how many entities have the same value in an index.
     fn matches_per_value(&mut self, index: RangeIndex) -> Result<f64>;
 

@@ -80,7 +80,7 @@ impl Machine<'_> {
         let is_of_label = |key: &String| {
             let label = self.graph.token(NameKind::Label, &index.label);
             label.zip(self.graph.token(NameKind::Key, key)).is_some_and(|(label, key)| {
-                self.graph.has_index(RangeIndex { entity: EntityKind::Node, label, key })
+                self.graph.defines_index(RangeIndex { entity: EntityKind::Node, label, key })
             })
         };
         if may_be_type && index.kind == IndexKind::Range && !index.keys.iter().any(is_of_label) {
