@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ferrokit_cypher::schema::{EntityKind, IndexKind, NameKind, RangeIndex};
+use ferrokit_cypher::schema::{EntityKind, IndexKind, NameKind};
 use ferrokit_cypher::value::{Map, Token};
 use ferrokit_cypher::{Graph, Result, Value};
 
@@ -80,9 +80,11 @@ pub(super) fn constraints(call: &mut Invocation<'_, '_, '_>) -> Result<()> {
 /// One row has all indexes of a label or a type. The rows are in FalkorDB's order.
 pub(super) fn indexes(call: &mut Invocation<'_, '_, '_>) -> Result<()> {
     let schema = call.graph.schema().clone();
+    let unfinished = if call.graph.hides_unfinished() { &[] } else { &schema.unfinished[..] };
     for entity in [EntityKind::Edge, EntityKind::Node] {
         let mut by_label: BTreeMap<Token, Vec<&Index>> = BTreeMap::new();
-        for index in schema.indexes.iter().filter(|index| index.entity == entity) {
+        for index in schema.indexes.iter().chain(unfinished).filter(|index| index.entity == entity)
+        {
             by_label.entry(index.label).or_default().push(index);
         }
         for (&label, indexes) in by_label.iter().rev() {
@@ -104,14 +106,16 @@ fn describe_indexes(
     let mut len_max = 0;
     for index in indexes {
         let key = schema.name(NameKind::Key, index.key);
-        let of_kind = |kind| schema.index(kind, entity, label, index.key);
+        let of_kind = |kind| indexes.iter().find(|it| it.kind == kind && it.key == index.key);
         let names = INDEX_KINDS.iter().filter_map(|&(kind, name)| of_kind(kind).and(Some(name)));
         kinds.insert(key.clone(), Vec::from_iter(names).into());
-        let vector = of_kind(IndexKind::Vector).and_then(|it| it.search.as_ref()?.as_vector());
+        let vector = of_kind(IndexKind::Vector).and_then(|it| it.as_vector());
         options.insert(key, vector.map(VectorIndex::options).unwrap_or_default().into());
-        len_max = len_max.max(len_of(call.graph, index)?);
+        len_max = len_max.max(call.graph.index_len(index)?);
     }
     let text = indexes.iter().find_map(|index| index.search.as_ref()?.as_text());
+    let is_unfinished = indexes.iter().any(|index| schema.is_unfinished(index));
+    let status = if is_unfinished { "UNDER CONSTRUCTION" } else { "OPERATIONAL" };
     call.row(&[
         schema.name(label_kind(entity), label).into(),
         Vec::from_iter(kinds.entries().iter().map(|(key, _)| key.clone())).into(),
@@ -120,17 +124,9 @@ fn describe_indexes(
         text.map_or("english", TextIndex::language).into(),
         text.map_or_else(|| Vec::<Value>::new().into(), TextIndex::stop_words),
         entity_name(entity),
-        "OPERATIONAL".into(),
+        status.into(),
         Map::from_iter([("numDocuments", len_max as i64)]).into(),
     ])
-}
-
-fn len_of(graph: &mut StoredGraph<'_, '_>, index: &Index) -> Result<u64> {
-    let &Index { entity, label, key, .. } = index;
-    match &index.search {
-        Some(search) => Ok(search.len(graph.search_parts().0)? as u64),
-        None => graph.range_index_len(RangeIndex { entity, label, key }),
-    }
 }
 
 fn counts_by_label(graph: &mut StoredGraph<'_, '_>, entity: EntityKind) -> Result<Value> {

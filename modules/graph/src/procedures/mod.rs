@@ -22,6 +22,7 @@ struct Procedure {
     body: Body,
 }
 
+const CREATE_TEXT_INDEX: &str = "db.idx.fulltext.createNodeIndex";
 const SCORED_NODES: &[&str] = &["node", "score"];
 const SCORED_EDGES: &[&str] = &["relationship", "score"];
 
@@ -32,7 +33,7 @@ static PROCEDURES: &[Procedure] = &[
     reading("algo.SSpaths", 1..=1, paths::COLUMNS, paths::from_source),
     reading("algo.WCC", 0..=1, &["node", "componentId"], algorithms::components),
     reading("db.constraints", 0..=0, catalog::CONSTRAINT_COLUMNS, catalog::constraints),
-    writing("db.idx.fulltext.createNodeIndex", 2..=usize::MAX, searches::create_text_index),
+    writing(CREATE_TEXT_INDEX, 2..=usize::MAX, searches::create_text_index),
     writing("db.idx.fulltext.drop", 1..=1, searches::drop_text_index),
     reading("db.idx.fulltext.queryNodes", 2..=2, SCORED_NODES, |it| searches::text(it, Node)),
     reading("db.idx.fulltext.queryRelationships", 2..=2, SCORED_EDGES, |it| {
@@ -55,6 +56,10 @@ static PROCEDURES: &[Procedure] = &[
 /// The procedure of a name in any case.
 pub(crate) fn signature(name: &str) -> Option<&'static Signature> {
     find(name).map(|procedure| &procedure.signature)
+}
+
+pub(crate) fn creates_indexes(signature: &Signature) -> bool {
+    signature.name == CREATE_TEXT_INDEX
 }
 
 /// Runs a procedure, and returns its rows one after another.

@@ -7,7 +7,7 @@ use ferrokit_cypher::{Graph, Result, Value};
 use super::Invocation;
 use crate::run::damaged;
 use crate::search::{Field, Hit, Options, VectorIndex, find_text};
-use crate::storage::{Schema, label_kind};
+use crate::storage::{Index, Schema, label_kind};
 
 /// `createNodeIndex(label, field, ...)`
 pub(super) fn create_text_index(call: &mut Invocation<'_, '_, '_>) -> Result<()> {
@@ -25,7 +25,8 @@ pub(super) fn create_text_index(call: &mut Invocation<'_, '_, '_>) -> Result<()>
 /// `drop(label)`
 pub(super) fn drop_text_index(call: &mut Invocation<'_, '_, '_>) -> Result<()> {
     let label = call.argument(0, "a string", Value::as_str)?;
-    let fields = text_fields(call.graph.schema(), EntityKind::Node, label);
+    let schema = call.graph.schema();
+    let fields = text_fields(schema, schema.kept_indexes(), EntityKind::Node, label);
     let keys: Vec<_> = fields.iter().map(|field| field.name.to_string()).collect();
     if keys.is_empty() { Ok(()) } else { call.graph.drop_index(&text_index_name(label, keys)) }
 }
@@ -35,7 +36,7 @@ pub(super) fn text(call: &mut Invocation<'_, '_, '_>, entity: EntityKind) -> Res
     let label = call.argument(0, "a string", Value::as_str)?;
     let query = call.optional(1, "a string", Value::as_str)?.unwrap_or_default();
     let schema = call.graph.schema().clone();
-    let fields = text_fields(&schema, entity, label);
+    let fields = text_fields(&schema, schema.indexes.iter(), entity, label);
     let hits = find_text(call.graph.search_parts().0, &fields, query)?;
     add_rows(call, entity, &hits)
 }
@@ -77,9 +78,14 @@ fn text_index_name(label: &str, keys: Vec<String>) -> IndexName {
     IndexName { kind: IndexKind::FullText, entity: EntityKind::Node, label: label.to_owned(), keys }
 }
 
-fn text_fields<'s>(schema: &'s Schema, entity: EntityKind, label: &str) -> Vec<Field<'s>> {
+fn text_fields<'s>(
+    schema: &Schema,
+    indexes: impl Iterator<Item = &'s Index>,
+    entity: EntityKind,
+    label: &str,
+) -> Vec<Field<'s>> {
     let label = schema.token(label_kind(entity), label);
-    let indexes = schema.indexes.iter().filter(|it| it.entity == entity && Some(it.label) == label);
+    let indexes = indexes.filter(|it| it.entity == entity && Some(it.label) == label);
     let fields = indexes.filter_map(|it| {
         let index = it.search.as_ref()?.as_text()?;
         Some(Field { name: schema.name(NameKind::Key, it.key), index })
@@ -95,7 +101,7 @@ fn vector_index(
 ) -> Option<VectorIndex> {
     let label = schema.token(label_kind(entity), label)?;
     let key = schema.token(NameKind::Key, key)?;
-    schema.index(IndexKind::Vector, entity, label, key)?.search.as_ref()?.as_vector().copied()
+    schema.index(IndexKind::Vector, entity, label, key)?.as_vector().copied()
 }
 
 fn add_rows(call: &mut Invocation<'_, '_, '_>, entity: EntityKind, hits: &[Hit]) -> Result<()> {

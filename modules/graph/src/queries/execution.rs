@@ -10,6 +10,7 @@ use ferrokit_cypher::{Graph, Plan, Result, Value};
 use ferrokit_module::Db;
 
 use super::Graphs;
+use super::building::only_creates_indexes;
 use super::cache::Prepared;
 use super::parsing::Parsing;
 use super::refusals::{EMPTY_QUERY, Failure, NO_GRAPH, ONLY_READS};
@@ -17,7 +18,7 @@ use crate::procedures;
 use crate::run::{Entries, Limits, Opened, Waiter, on_fiber};
 use crate::storage::{GraphType, StoredGraph};
 
-const EVENT: &str = "graph.query";
+pub(super) const EVENT: &str = "graph.query";
 const INDENT: &str = "    ";
 /// The bytes of a plan that are printed in one step of work.
 const BYTES_PER_STEP: usize = 128;
@@ -56,11 +57,11 @@ pub(crate) struct Ready<'r> {
 
 /// The key of a graph, for code on a fiber.
 pub(super) struct Target<'t, 's> {
-    db: &'t mut Db<'s>,
-    key: &'t [u8],
-    waiter: &'t Waiter<'t>,
-    graphs: &'t Graphs,
-    limits: Limits,
+    pub(super) db: &'t mut Db<'s>,
+    pub(super) key: &'t [u8],
+    pub(super) waiter: &'t Waiter<'t>,
+    pub(super) graphs: &'t Graphs,
+    pub(super) limits: Limits,
 }
 
 /// What happens if the key is absent.
@@ -70,7 +71,7 @@ pub(super) enum IfAbsent {
     BeginEmpty,
 }
 
-type Body<'b> = dyn FnMut(&mut StoredGraph<'_, '_>) -> Result<()> + 'b;
+pub(super) type Body<'b> = dyn FnMut(&mut StoredGraph<'_, '_>) -> Result<()> + 'b;
 type Consumer<'c> = dyn FnMut(&mut StoredGraph<'_, '_>, &Ready<'_>) -> Result<()> + 'c;
 type TakeRow<'t> = dyn FnMut(&mut dyn Graph, &[Value]) -> Result<()> + 't;
 
@@ -102,12 +103,16 @@ impl Target<'_, '_> {
         body: &mut Body<'_>,
     ) -> Result<bool, Failure> {
         let env = self.db.store().env();
+        let tidier = self.tidier();
         let mut reader = self.waiter.wait(self.db.read_value::<GraphType>(self.key))?;
         if !reader.exists() && if_absent == IfAbsent::Refuse {
             return Err(NO_GRAPH.into());
         }
         let entries = Entries::new(Opened::Reader(&mut reader), self.waiter, env, self.limits);
-        StoredGraph::run(entries, &self.graphs.schemas, procedures::call, body)??;
+        StoredGraph::run(entries, &self.graphs.schemas, procedures::call, |graph| {
+            tidier.tidy(graph)?;
+            body(graph)
+        })??;
         Ok(reader.exists())
     }
 
@@ -119,6 +124,7 @@ impl Target<'_, '_> {
     ) -> Result<(), Failure> {
         let env = self.db.store().env();
         let database = self.db.keyspace();
+        let tidier = self.tidier();
         let mut writer = self.waiter.wait(self.db.write_value::<GraphType>(self.key))?;
         match if_absent {
             _ if writer.exists() => {}
@@ -126,7 +132,10 @@ impl Target<'_, '_> {
             IfAbsent::BeginEmpty => self.graphs.slow_log.forget(database, self.key),
         }
         let entries = Entries::new(Opened::Writer(&mut writer), self.waiter, env, self.limits);
-        StoredGraph::run(entries, &self.graphs.schemas, procedures::call, body)??;
+        StoredGraph::run(entries, &self.graphs.schemas, procedures::call, |graph| {
+            tidier.tidy(graph)?;
+            body(graph)
+        })??;
         self.waiter.wait(writer.commit(event))?;
         self.graphs.directory.note_write();
         Ok(())
@@ -159,9 +168,12 @@ impl Target<'_, '_> {
             };
             consume(graph, &ready)
         };
+        let builds =
+            only_creates_indexes(&prepared.checked.statement) && !self.db.is_in_transaction();
         match (request.mode, prepared.checked.writes) {
             (Mode::ReadOnly, true) => Err(ONLY_READS.into()),
             (Mode::ReadOnly | Mode::Planning, _) => self.read(IfAbsent::Refuse, body).map(drop),
+            (_, true) if builds => self.build(request.timeout, body),
             (_, true) => self.write(IfAbsent::BeginEmpty, EVENT, body),
             (Mode::Plain, false) => self.read(IfAbsent::BeginEmpty, body).map(drop),
             (Mode::Creating, false) => match self.read(IfAbsent::BeginEmpty, body)? {

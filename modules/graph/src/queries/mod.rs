@@ -1,5 +1,7 @@
 //! Runs queries on keys, for the commands and for Rust programs.
 
+mod builders;
+mod building;
 mod cache;
 mod directory;
 mod execution;
@@ -10,6 +12,7 @@ mod refusals;
 mod results;
 mod settings;
 mod slow_log;
+mod tidying;
 
 use ferrokit_module::store::Store;
 use ferrokit_module::{Refusal, Result};
@@ -33,6 +36,7 @@ use crate::storage::Schemas;
 pub(crate) struct Graphs {
     pub(crate) settings: settings::Settings,
     pub(crate) slow_log: slow_log::SlowLog,
+    builders: builders::Builders,
     cache: cache::Cache,
     directory: directory::Directory,
     schemas: Schemas,

@@ -83,6 +83,12 @@ impl Settings {
         })
     }
 
+    /// For all steps of a build together. The default limits only each step, because a build always
+    /// ends, and holds up no writer for long.
+    pub(super) fn build_time_max(&self, timeout: Option<Duration>) -> Option<Duration> {
+        timeout.or(self.limit(Setting::TimeoutMax).map(Duration::from_millis))
+    }
+
     pub(super) fn rows_max(&self) -> usize {
         self.get(Setting::ResultSetSize).try_into().unwrap_or(usize::MAX)
     }

@@ -89,6 +89,11 @@ impl SearchIndex {
 }
 
 impl Searching {
+    /// The memory that it has reserved.
+    pub(crate) fn bytes(&self) -> usize {
+        self.vectors.bytes()
+    }
+
     /// The property of a node or an edge changes. Null stands for its absence.
     pub(crate) fn update(
         &mut self,

@@ -47,13 +47,17 @@ enum Record {
 }
 
 impl Caches {
+    pub(in crate::search) fn bytes(&self) -> usize {
+        self.0.values().map(|cache| cache.reserved_bytes).sum()
+    }
+
     /// First drops all points if they are many, or take a third of the memory that is left to them.
     pub(in crate::search) fn of(
         &mut self,
         entries: &mut Entries<'_, '_>,
         index: &VectorIndex,
     ) -> &mut Cache {
-        let bytes: usize = self.0.values().map(|cache| cache.reserved_bytes).sum();
+        let bytes = self.bytes();
         if bytes <= CACHED_BYTES_MAX && entries.reserve(2 * bytes).is_ok() {
             entries.release(2 * bytes);
         } else {

@@ -2,6 +2,8 @@
 
 mod cache;
 
+use std::ops::Range;
+
 use ferrokit_cypher::graph::Host;
 use ferrokit_cypher::value::Map;
 use ferrokit_cypher::{Error, ErrorKind, Result, Value};
@@ -114,7 +116,22 @@ impl VectorIndex {
     /// Removes its entries from the table.
     pub(super) fn remove_records(&self, entries: &mut Entries<'_, '_>) -> Result<()> {
         let members = entries.tree_ranks_of(&keys::members(self.number))?;
-        keys::visit(entries, members, &mut |entries, key, _| {
+        self.remove_records_at(entries, members)
+    }
+
+    /// Removes up to `count` points, and returns how many are left. It mends no links, so the index
+    /// must not be used again.
+    pub(crate) fn remove_some(&self, entries: &mut Entries<'_, '_>, count: usize) -> Result<usize> {
+        let members = entries.tree_ranks_of(&keys::members(self.number))?;
+        let removed = members.start..members.start + members.len().min(count);
+        let left = members.len() - removed.len();
+        self.remove_records_at(entries, removed.clone())?;
+        entries.tree_remove_range(removed)?;
+        Ok(left)
+    }
+
+    fn remove_records_at(&self, entries: &mut Entries<'_, '_>, ranks: Range<usize>) -> Result<()> {
+        keys::visit(entries, ranks, &mut |entries, key, _| {
             self.remove_records_of(entries, keys::id_in(key)?)
         })
     }

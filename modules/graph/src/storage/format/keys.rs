@@ -31,6 +31,7 @@ pub(crate) struct TableKey {
 
 impl Key {
     pub(crate) const SCHEMA: Self = Self::of_letter(b'M');
+    pub(crate) const PROGRESS: Self = Self::of_letter(b'P');
     pub(crate) const NEGATIVE: Self = Self::of_letter(b'n');
 
     const fn of_letter(letter: u8) -> Self {

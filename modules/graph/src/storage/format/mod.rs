@@ -2,6 +2,7 @@
 
 pub(super) mod index_keys;
 pub(super) mod keys;
+pub(super) mod progress;
 pub(super) mod record;
 pub(super) mod run;
 pub(super) mod schema;

@@ -11,7 +11,7 @@ use foldhash::HashMap;
 use super::values::{self, Encoded};
 use super::{push_u32, take_u32};
 use crate::run::stable_hash;
-use crate::search::SearchIndex;
+use crate::search::{SearchIndex, VectorIndex};
 
 /// Of each kind.
 const NAMES_MAX: usize = 65_535;
@@ -28,9 +28,13 @@ pub(crate) struct Schema {
     names: [Names; 3],
     version: u32,
     next_number: u32,
-    /// In the order of their creation, as the constraints are.
+    /// The complete ones, in the order of their creation, as the constraints are.
     pub(crate) indexes: Vec<Index>,
     pub(crate) constraints: Vec<Constraint>,
+    /// The indexes that one statement is filling. Writers keep them right, and nothing reads them.
+    pub(crate) unfinished: Vec<Index>,
+    /// Vector indexes that were given up unfinished, and still have entries.
+    pub(crate) discarded: Vec<Index>,
 }
 
 #[derive(Clone, Default)]
@@ -80,6 +84,14 @@ pub(crate) fn label_kind(entity: EntityKind) -> NameKind {
 }
 
 impl Index {
+    pub(crate) fn is(&self, kind: IndexKind, entity: EntityKind, label: Token, key: Token) -> bool {
+        (self.key, self.label, self.kind, self.entity) == (key, label, kind, entity)
+    }
+
+    pub(crate) fn as_vector(&self) -> Option<&VectorIndex> {
+        self.search.as_ref()?.as_vector()
+    }
+
     pub(crate) fn covers(&self, entity: EntityKind, labels: &[Token]) -> bool {
         self.entity == entity && labels.contains(&self.label)
     }
@@ -114,6 +126,7 @@ impl Schema {
         (token.0 as usize) < self.names(kind).len()
     }
 
+    /// A complete index.
     pub(crate) fn index(
         &self,
         kind: IndexKind,
@@ -121,9 +134,16 @@ impl Schema {
         label: Token,
         key: Token,
     ) -> Option<&Index> {
-        self.indexes
-            .iter()
-            .find(|it| (it.key, it.label, it.kind, it.entity) == (key, label, kind, entity))
+        self.indexes.iter().find(|it| it.is(kind, entity, label, key))
+    }
+
+    /// The indexes that writers keep right: the complete and the unfinished ones.
+    pub(crate) fn kept_indexes(&self) -> impl Iterator<Item = &Index> {
+        self.indexes.iter().chain(&self.unfinished)
+    }
+
+    pub(crate) fn is_unfinished(&self, index: &Index) -> bool {
+        self.unfinished.iter().any(|it| it.number == index.number)
     }
 
     /// A hash of the names and their tokens.
@@ -161,10 +181,14 @@ impl Schema {
             names.iter().for_each(|name| leb128::push_bytes(&mut out, name.as_bytes()));
         }
         push_u32(&mut out, self.next_number);
-        push_u32(&mut out, self.indexes.len() as u32);
-        self.indexes.iter().try_for_each(|index| push_index(&mut out, index))?;
+        push_indexes(&mut out, &self.indexes)?;
         push_u32(&mut out, self.constraints.len() as u32);
         self.constraints.iter().for_each(|constraint| push_constraint(&mut out, constraint));
+        // Earlier versions refuse this end, and so cannot write past an unfinished index.
+        if !self.unfinished.is_empty() || !self.discarded.is_empty() {
+            push_indexes(&mut out, &self.unfinished)?;
+            push_indexes(&mut out, &self.discarded)?;
+        }
         if out.len() > BYTES_MAX {
             let why = format!("The names and definitions of a graph may have {BYTES_MAX} bytes");
             return Err(Error::new(ErrorKind::Limit, why));
@@ -186,17 +210,24 @@ impl Schema {
             }
         }
         schema.next_number = take_u32(rest)?;
-        for _ in 0..take_u32(rest)? {
-            schema.indexes.push(schema.take_index(rest)?);
-        }
+        schema.indexes = schema.take_indexes(rest)?;
         for _ in 0..take_u32(rest)? {
             schema.constraints.push(schema.take_constraint(rest)?);
         }
-        rest.is_empty().then_some(schema)
+        if !rest.is_empty() {
+            schema.unfinished = schema.take_indexes(rest)?;
+            schema.discarded = schema.take_indexes(rest)?;
+        }
+        let are_vectors = schema.discarded.iter().all(|it| it.kind == IndexKind::Vector);
+        (rest.is_empty() && are_vectors).then_some(schema)
     }
 
     fn take_token(&self, kind: NameKind, rest: &mut &[u8]) -> Option<Token> {
         take_u32(rest).map(Token).filter(|token| self.has_token(kind, *token))
+    }
+
+    fn take_indexes(&self, rest: &mut &[u8]) -> Option<Vec<Index>> {
+        (0..take_u32(rest)?).map(|_| self.take_index(rest)).collect()
     }
 
     fn take_index(&self, rest: &mut &[u8]) -> Option<Index> {
@@ -232,6 +263,11 @@ impl Schema {
             is_operational,
         })
     }
+}
+
+fn push_indexes(out: &mut Vec<u8>, indexes: &[Index]) -> Result<()> {
+    push_u32(out, indexes.len() as u32);
+    indexes.iter().try_for_each(|index| push_index(out, index))
 }
 
 fn push_index(out: &mut Vec<u8>, index: &Index) -> Result<()> {

@@ -69,11 +69,33 @@ impl StoredGraph<'_, '_> {
             let new = value_in(after, index.key);
             update(&mut self.entries, &mut self.searching, index, id, old, new)?;
         }
+        if !self.schema.unfinished.is_empty() {
+            self.update_unfinished(entity, labels, before, after)?;
+        }
         for constraint in &self.schema.constraints {
             if constraint.has_own_index() && constraint.covers(kind, labels) {
                 let old = unique_value(constraint, before);
                 let new = unique_value(constraint, after);
                 update_range(&mut self.entries, constraint.number, id, &old, &new)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn update_unfinished(
+        &mut self,
+        entity: Entity,
+        labels: &[Token],
+        before: &Properties,
+        after: &Properties,
+    ) -> Result<()> {
+        let (kind, id) = kind_and_id(entity);
+        let schema = Arc::clone(&self.schema);
+        for index in schema.unfinished.iter().filter(|it| it.covers(kind, labels)) {
+            let old = value_in(before, index.key);
+            let new = value_in(after, index.key);
+            if old != new && self.note_change_beside_build(id)? {
+                update(&mut self.entries, &mut self.searching, index, id, old, new)?;
             }
         }
         Ok(())
@@ -85,7 +107,7 @@ impl StoredGraph<'_, '_> {
         labels: &[Token],
     ) -> Result<Vec<(Token, Value)>> {
         let indexes =
-            self.schema.indexes.iter().filter(|it| it.covers(kind_and_id(entity).0, labels));
+            self.schema.kept_indexes().filter(|it| it.covers(kind_and_id(entity).0, labels));
         let keys: Vec<_> = indexes.map(|index| index.key).collect();
         self.properties_among(entity, &keys)
     }
@@ -109,7 +131,7 @@ impl StoredGraph<'_, '_> {
         let IndexName { kind, entity, .. } = *name;
         let label = self.add_name(label_kind(entity), &name.label)?;
         let key = self.add_name(NameKind::Key, key_name)?;
-        if self.schema.index(kind, entity, label, key).is_some() {
+        if self.schema.kept_indexes().any(|it| it.is(kind, entity, label, key)) {
             return Err(Error::new(
                 ErrorKind::Schema,
                 format!("Attribute '{key_name}' is already indexed"),
@@ -122,20 +144,27 @@ impl StoredGraph<'_, '_> {
                 return Err(Error::new(ErrorKind::Argument, "A range index has no options"));
             }
             _ => {
-                let siblings = self.schema.indexes.iter().filter(|it| it.covers(entity, &[label]));
+                let siblings = self.schema.kept_indexes().filter(|it| it.covers(entity, &[label]));
                 let siblings = siblings.filter_map(|it| it.search.as_ref());
                 Some(SearchIndex::beside(siblings, number, kind, options)?)
             }
         };
         let index = Index { number, kind, entity, label, key, search };
-        self.for_each(entity, Some(label), &mut |graph, entity| {
-            let value = graph.property(entity, key)?;
-            let id = kind_and_id(entity).1;
-            update(&mut graph.entries, &mut graph.searching, &index, id, &Value::Null, &value)
-        })?;
-        self.schema_mut()?.indexes.push(index);
+        if self.defers_filling {
+            self.schema_mut()?.unfinished.push(index);
+        } else {
+            self.for_each(entity, Some(label), &mut |graph, it| graph.add_to_index(&index, it))?;
+            self.schema_mut()?.indexes.push(index);
+        }
         self.statistics.indexes_created += 1;
         Ok(())
+    }
+
+    /// The index lacks this entity so far.
+    pub(super) fn add_to_index(&mut self, index: &Index, entity: Entity) -> Result<()> {
+        let value = self.property(entity, index.key)?;
+        let id = kind_and_id(entity).1;
+        update(&mut self.entries, &mut self.searching, index, id, &Value::Null, &value)
     }
 
     pub(super) fn remove_index(&mut self, name: &IndexName, key_name: &str) -> Result<()> {
@@ -144,9 +173,10 @@ impl StoredGraph<'_, '_> {
         let tokens = self
             .token(label_kind(name.entity), &name.label)
             .zip(self.token(NameKind::Key, key_name));
-        let Some(index) =
-            tokens.and_then(|(label, key)| schema.index(name.kind, name.entity, label, key))
-        else {
+        let is_named = |it: &&Index| {
+            tokens.is_some_and(|(label, key)| it.is(name.kind, name.entity, label, key))
+        };
+        let Some(index) = schema.kept_indexes().find(is_named) else {
             let why =
                 format!("ERR Unable to drop index on :{}({key_name}): no such index.", name.label);
             return Err(Error::new(ErrorKind::Schema, why));
@@ -156,16 +186,24 @@ impl StoredGraph<'_, '_> {
                 && it.covers(index.entity, &[index.label])
                 && it.keys.contains(&index.key)
         };
-        match &index.search {
-            Some(search) => self.searching.remove(&mut self.entries, search)?,
-            None if schema.constraints.iter().any(needs_it) => {
-                return Err(Error::new(ErrorKind::Schema, "Index supports constraint"));
-            }
-            None => self.clear_range(index.number)?,
+        if index.search.is_none() && schema.constraints.iter().any(needs_it) {
+            return Err(Error::new(ErrorKind::Schema, "Index supports constraint"));
         }
-        self.schema_mut()?.indexes.retain(|it| it.number != index.number);
+        if schema.is_unfinished(index) {
+            self.discard(index)?;
+        } else {
+            self.clear_index(index)?;
+            self.schema_mut()?.indexes.retain(|it| it.number != index.number);
+        }
         self.statistics.indexes_deleted += 1;
         Ok(())
+    }
+
+    pub(super) fn clear_index(&mut self, index: &Index) -> Result<()> {
+        match &index.search {
+            Some(search) => self.searching.remove(&mut self.entries, search),
+            None => self.clear_range(index.number),
+        }
     }
 
     pub(super) fn clear_range(&mut self, number: u32) -> Result<()> {
@@ -180,8 +218,12 @@ impl StoredGraph<'_, '_> {
             .ok_or_else(|| Error::new(ErrorKind::Schema, "missing supporting exact-match index"))
     }
 
-    pub(crate) fn range_index_len(&mut self, index: RangeIndex) -> Result<u64> {
-        Ok(self.entries.tree_ranks_of(&index_keys::prefix(self.number_of(index)?))?.len() as u64)
+    /// How many nodes or edges it has.
+    pub(crate) fn index_len(&mut self, index: &Index) -> Result<usize> {
+        match &index.search {
+            Some(search) => search.len(&mut self.entries),
+            None => Ok(self.entries.tree_ranks_of(&index_keys::prefix(index.number))?.len()),
+        }
     }
 
     /// Samples meet a frequent value more often. The harmonic mean makes up for that.

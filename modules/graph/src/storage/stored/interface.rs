@@ -63,6 +63,11 @@ impl Graph for StoredGraph<'_, '_> {
         self.schema.index(IndexKind::Range, index.entity, index.label, index.key).is_some()
     }
 
+    fn defines_index(&self, index: RangeIndex) -> bool {
+        let RangeIndex { entity, label, key } = index;
+        self.schema.kept_indexes().any(|it| it.is(IndexKind::Range, entity, label, key))
+    }
+
     fn matches_per_value(&mut self, index: RangeIndex) -> Result<f64> {
         self.estimate_matches(self.number_of(index)?)
     }

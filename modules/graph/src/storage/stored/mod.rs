@@ -1,5 +1,6 @@
 //! [`StoredGraph`]: a graph that is open for one query.
 
+mod building;
 mod constraints;
 mod deleting;
 mod indexes;
@@ -17,6 +18,7 @@ use ferrokit_cypher::value::{EdgeId, NodeId, Token};
 use ferrokit_cypher::{Result, Statistics, Value};
 use ferrokit_module::Refusal;
 
+pub(crate) use self::building::{Build, StepSize};
 pub use self::constraints::ConstraintName;
 use super::adjacency::Adjacency;
 use super::cache::Cache;
@@ -42,6 +44,9 @@ pub(crate) struct StoredGraph<'q, 'c> {
     state: State,
     schema: Arc<Schema>,
     is_schema_changed: bool,
+    /// New indexes begin as unfinished ones.
+    defers_filling: bool,
+    hides_unfinished: bool,
     /// Nodes, and edges.
     kinds: [Entities; 2],
     sets: IdSets,
@@ -131,6 +136,8 @@ impl<'q, 'c> StoredGraph<'q, 'c> {
             schema,
             procedures,
             is_schema_changed: false,
+            defers_filling: false,
+            hides_unfinished: false,
             sets: IdSets::default(),
             further_counts: Cache::default(),
             adjacency: Adjacency::default(),
@@ -145,6 +152,10 @@ impl<'q, 'c> StoredGraph<'q, 'c> {
 
     pub(crate) fn schema(&self) -> &Arc<Schema> {
         &self.schema
+    }
+
+    pub(crate) fn may_write(&self) -> bool {
+        self.entries.may_write()
     }
 
     pub(crate) fn search_parts(&mut self) -> (&mut Entries<'q, 'c>, &mut Searching) {

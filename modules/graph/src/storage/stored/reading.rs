@@ -1,5 +1,7 @@
 //! Counts, lookups and listings. Every id that they give out is below its limit.
 
+use std::ops::ControlFlow;
+
 use ferrokit_cypher::graph::{Cursor, Entity, Hop, Host, Side};
 use ferrokit_cypher::schema::{EntityKind, NameKind};
 use ferrokit_cypher::value::{Edge, EdgeId, NodeId, Token};
@@ -81,7 +83,24 @@ impl StoredGraph<'_, '_> {
         label: Option<Token>,
         visit: &mut dyn FnMut(&mut Self, Entity) -> Result<()>,
     ) -> Result<()> {
-        let mut cursor = Cursor::default();
+        self.for_each_from(kind, label, 0, &mut |graph, entity| {
+            visit(graph, entity).map(ControlFlow::Continue)
+        })
+    }
+
+    /// Like [`for_each`](Self::for_each), in ascending order from an id on.
+    pub(super) fn for_each_from(
+        &mut self,
+        kind: EntityKind,
+        label: Option<Token>,
+        first: u32,
+        visit: &mut dyn FnMut(&mut Self, Entity) -> Result<ControlFlow<()>>,
+    ) -> Result<()> {
+        let member = match kind {
+            EntityKind::Node => first,
+            EntityKind::Edge => first / EDGES_PER_BLOCK,
+        };
+        let mut cursor = Cursor { position: member.into(), ..Cursor::default() };
         let mut nodes = Vec::new();
         let mut edges = Vec::new();
         while !cursor.is_done {
@@ -90,8 +109,13 @@ impl StoredGraph<'_, '_> {
                 EntityKind::Edge => self.scan_edges(label, &mut cursor, &mut edges)?,
             }
             self.work(nodes.len() + edges.len())?;
-            nodes.drain(..).try_for_each(|node| visit(self, Entity::Node(node)))?;
-            edges.drain(..).try_for_each(|edge| visit(self, Entity::Edge(edge.id)))?;
+            let listed_nodes = nodes.drain(..).map(Entity::Node);
+            let listed_edges = edges.drain(..).map(|edge| Entity::Edge(edge.id));
+            for entity in listed_nodes.chain(listed_edges) {
+                if kind_and_id(entity).1 >= first && visit(self, entity)?.is_break() {
+                    return Ok(());
+                }
+            }
         }
         Ok(())
     }

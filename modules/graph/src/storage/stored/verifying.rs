@@ -111,8 +111,13 @@ impl StoredGraph<'_, '_> {
     fn verify_indexes(&mut self) -> Result<()> {
         let schema = Arc::clone(&self.schema);
         let mut count = 0;
-        for index in schema.indexes.iter().filter(|it| it.search.is_none()) {
+        let gap = self.progress()?.map_or(0..0, |progress| progress.gap);
+        for index in schema.kept_indexes().filter(|it| it.search.is_none()) {
+            let is_unfinished = schema.is_unfinished(index);
             self.for_each(index.entity, Some(index.label), &mut |graph, entity| {
+                if is_unfinished && gap.contains(&kind_and_id(entity).1) {
+                    return Ok(());
+                }
                 let value = graph.property(entity, index.key)?;
                 graph.verify_entry(index.number, entity, &value, &mut count)
             })?;

@@ -175,7 +175,7 @@ impl StoredGraph<'_, '_> {
             &mut self.scratch,
         )?;
         self.note_sign(entity, &old, property)?;
-        let is_indexed = self.schema.indexes.iter().any(|it| it.key == *key);
+        let is_indexed = self.schema.kept_indexes().any(|it| it.key == *key);
         if !is_indexed && !self.schema.constraints.iter().any(|it| it.keys.contains(key)) {
             return Ok(());
         }

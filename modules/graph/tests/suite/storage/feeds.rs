@@ -22,7 +22,7 @@ const CHANGES: &str = "MATCH (n:A) WHERE n.x < 9 SET n.t = 'some words', n.v = v
     GRAPH.CONSTRAINT CREATE g MANDATORY NODE A PROPERTIES 1 x
     MATCH (h:Hub), (n:A {x: 1}) CREATE (h)-[:R]->(n)";
 
-fn create_feed(case: &Case, start: FeedStart) {
+pub(super) fn create_feed(case: &Case, start: FeedStart) {
     case.host.wait(case.store.open_feeds()).unwrap();
     case.run(async |db| db.create_feed(FEED, FeedOptions::default().prefix(KEY), start).await)
         .unwrap();
@@ -45,7 +45,7 @@ pub(super) fn apply(case: &Case, step: &[u8]) -> String {
 }
 
 /// The copy has a feed too.
-fn copy_of(case: &Case) -> Case {
+pub(super) fn copy_of(case: &Case) -> Case {
     let copy = Case::in_memory();
     create_feed(&copy, FeedStart::Now);
     for step in steps(case) {

@@ -8,11 +8,13 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
 
+use super::building::{Running, check_abandoned, has_entries_of_indexes};
 use super::feeds::apply;
-use super::{GRAPH, VERIFY, contents, dump, restore};
+use super::{GRAPH, QUERY_MEMORY, VERIFY, contents, dump, restore};
 use crate::case::Case;
 
 const FIXTURE: &[u8] = include_bytes!("../../fixtures/format-1.dump");
+const UNFINISHED: &[u8] = include_bytes!("../../fixtures/unfinished-indexes.dump");
 const VALUES: &str = "[true, false, 0, -9007199254740993, 1.5, 'é', [1, ['a']], range(1, 99), \
     point({latitude: 1, longitude: 2}), vecf32([1, 2]), date('2020-02-03'), duration('P1M2DT3S'), \
     reduce(text = '', i IN range(1, 50) | text + 'long')]";
@@ -61,6 +63,38 @@ fn a_stored_graph_is_read() {
     ));
 }
 
+/// A vector index is discarded, and two range indexes have the first 16 of 40 nodes.
+fn dump_during_a_build() -> Vec<u8> {
+    let case = Case::in_memory();
+    case.check("UNWIND range(1, 40) AS i CREATE (:A {x: i, y: -i, v: vecf32([i, 1])})");
+    case.configure(QUERY_MEMORY, 64 << 10);
+    let vectors = "CREATE VECTOR INDEX FOR (n:A) ON (n.v) \
+                   OPTIONS {dimension: 2, similarityFunction: 'euclidean', M: 2}";
+    assert!(Running::new(&case, vectors).step());
+    let mut build = Running::new(&case, "CREATE INDEX FOR (n:A) ON (n.x, n.y)");
+    assert!(build.step());
+    dump(&case)
+}
+
+#[test]
+fn a_stored_graph_with_unfinished_indexes_is_read() {
+    if let Ok(directory) = std::env::var("FERROKIT_FIXTURE") {
+        let path = format!("{directory}/unfinished-indexes.dump");
+        #[expect(clippy::disallowed_methods, reason = "a file for the repository")]
+        return std::fs::write(path, dump_during_a_build()).unwrap();
+    }
+    let case = Case::in_memory();
+    assert!(restore(&case, UNFINISHED).unwrap());
+    assert!(has_entries_of_indexes(&case));
+    case.check("MATCH (n:A) WHERE n.x > 10 RETURN count(n) => 30");
+    check_abandoned(&case);
+}
+
+#[test]
+fn a_graph_with_complete_indexes_has_the_first_format() {
+    assert!(contents(&sample()) == contents(&restored()));
+}
+
 #[test]
 fn a_payload_of_falkordb_is_refused() {
     let refusal = restore(&Case::in_memory(), include_bytes!("../../fixtures/falkordb.dump"));
@@ -68,7 +102,7 @@ fn a_payload_of_falkordb_is_refused() {
 }
 
 /// The entries of a graph, each with whether it lies in the tree.
-fn entries_of(case: &Case) -> Vec<(bool, Vec<u8>, Vec<u8>)> {
+pub(super) fn entries_of(case: &Case) -> Vec<(bool, Vec<u8>, Vec<u8>)> {
     let all = contents(case).unwrap();
     let parts = [(false, &all.table), (true, &all.tree)].into_iter();
     parts

@@ -1,5 +1,6 @@
 //! The stored graph: its contents, its indexes and constraints, and its life as a key.
 
+mod building;
 mod constraints;
 mod crashes;
 mod feeds;
@@ -7,6 +8,10 @@ mod format;
 mod indexes;
 mod model;
 mod snapshots;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake};
 
 use ferrokit_module::builtin::RestoreOptions;
 use ferrokit_module::store::KeyspaceId;
@@ -21,6 +26,17 @@ const SMALL_ENGINE: &str = "hybridlog:/data?memory=256KiB&page=16KiB";
 const SMALL_BATCH_BYTES: usize = 180_000;
 /// It also bounds the caches of a query, and the pages that it holds.
 const QUERY_MEMORY: &str = "graph-query-mem-capacity";
+
+/// Nothing pauses under `Waker::noop`.
+struct Idle;
+
+impl Wake for Idle {
+    fn wake(self: Arc<Self>) {}
+}
+
+fn poll<T>(future: Pin<&mut (impl Future<Output = T> + ?Sized)>) -> Poll<T> {
+    future.poll(&mut Context::from_waker(&Arc::new(Idle).into()))
+}
 
 /// All stored bytes but the random stamp.
 fn contents(case: &Case) -> Option<ModuleContents> {

@@ -1,14 +1,12 @@
 //! A long read sees one moment, and nobody waits for it.
 
-use std::pin::{Pin, pin};
-use std::sync::Arc;
-use std::task::{Context, Poll, Wake};
+use std::pin::pin;
 
 use ferrokit_module::Db;
 use ferrokit_module::store::{ClientId, KeyspaceId, Tally};
 use ferrokit_storage::sim::SimMachine;
 
-use super::{GRAPH, SMALL_BATCH_BYTES, SMALL_ENGINE, page_count, query, reclaim};
+use super::{GRAPH, SMALL_BATCH_BYTES, SMALL_ENGINE, page_count, poll, query, reclaim};
 use crate::case::{Answer, Case};
 
 const START: &str = "CREATE INDEX FOR (n:A) ON (n.x)
@@ -23,17 +21,6 @@ const WRITES: [&str; 3] = [
     "MATCH (n:A) WHERE n.x % 10 <> 0 DELETE n",
     "MATCH (h:Hub) UNWIND range(1, 300) AS i CREATE (h)-[:R {w: 7}]->(:A {x: 7})",
 ];
-
-/// Nothing pauses under `Waker::noop`.
-struct Idle;
-
-impl Wake for Idle {
-    fn wake(self: Arc<Self>) {}
-}
-
-fn poll<T>(future: Pin<&mut impl Future<Output = T>>) -> Poll<T> {
-    future.poll(&mut Context::from_waker(&Arc::new(Idle).into()))
-}
 
 /// The rows of a read that stands still while `others` run.
 fn read_beside(case: &Case, others: impl FnOnce()) -> String {
