@@ -45,7 +45,8 @@ pub trait Host {
     /// Writes to the server's log.
     fn log(&mut self, level: LogLevel, message: String) -> Result<(), Stop>;
 
-    /// Called every few thousand instructions, so that other tasks can run.
+    /// Called every few thousand instructions, and after as much work of a library, so that other
+    /// tasks can run.
     fn pause(&mut self) -> impl Future<Output = Result<(), Stop>>;
 }
 

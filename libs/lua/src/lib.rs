@@ -6,7 +6,7 @@
 //! | `interpreter` | [`Interpreter`]: compiles and runs scripts and libraries of functions |
 //! | `host` | [`Host`]: what a running script asks of its server |
 //! | `sandbox` | the environment of scripts |
-//! | `libraries` | `redis`, `cjson`, `cmsgpack`, `struct`, `bit` and `math.random` |
+//! | `libraries` | `redis`, `cjson`, `cmsgpack`, `struct`, `bit`, `math.random`, and those of Lua's functions that can run long |
 //! | `from_resp`, `to_resp` | conversions between replies and Lua values |
 //! | `flags` | [`Flags`]: what a script declares about itself |
 //! | `numbers` | numbers as text |
@@ -35,7 +35,11 @@ pub use to_resp::Answer;
 
 /// The name of a script: its SHA-1 in hexadecimal digits of lower case.
 pub fn digest(code: &[u8]) -> [u8; 40] {
-    let bytes = sha1_smol::Sha1::from(code).digest().bytes();
+    hexadecimal(sha1_smol::Sha1::from(code).digest())
+}
+
+fn hexadecimal(digest: sha1_smol::Digest) -> [u8; 40] {
+    let bytes = digest.bytes();
     std::array::from_fn(|index| {
         let shift = if index % 2 == 0 { 4 } else { 0 };
         b"0123456789abcdef"[usize::from(bytes[index / 2] >> shift & 15)]

@@ -15,8 +15,6 @@ pub(crate) struct RunState {
     pub(crate) protocol: Protocol,
     pub(crate) json: cjson::Settings,
     pub(crate) random: u64,
-    /// Work of the libraries that Lua does not count as instructions.
-    pub(crate) steps: u64,
     /// The functions so far, while a library is loaded.
     pub(crate) registered: Option<BTreeMap<String, (Function, Reference)>>,
     pub(crate) registered_bytes: usize,

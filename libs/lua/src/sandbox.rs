@@ -2,14 +2,14 @@
 //!
 //! Scripts see the globals and the libraries through views: empty tables whose metatables forward
 //! reads and refuse writes. `sandbox.lua` builds them. The functions of Lua that ignore metatables,
-//! or that trust their arguments too much, get guards here.
+//! that trust their arguments too much, or that can run long, get guards here.
 
 use std::ffi::{CStr, CString};
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use crate::ffi::{Native, Raise, Reference, Returned, Stack, State, Value};
-use crate::libraries;
+use crate::libraries::{self, strings, tables};
 
 const SOURCE_NAME: &CStr = c"=sandbox";
 /// Lua's matcher recurses for each repetition in a pattern, without a limit of its own.
@@ -19,16 +19,22 @@ const RESULTS_MAX: i32 = 8000;
 
 const GUARDS: &[(&str, &[&str], Native)] = &[
     ("_G", &["rawset", "setmetatable"], refuse_view),
-    ("table", &["insert"], refuse_view),
+    ("table", &["insert"], |stack| refuse_view(stack).and_then(|_| tables::pace_insert(stack))),
+    ("table", &["remove"], tables::pace_remove),
+    ("table", &["sort"], tables::pace_sort),
     ("_G", &["rawget", "next"], look_through_view),
-    ("table", &["foreach"], look_through_view),
+    ("table", &["foreach"], |stack| {
+        look_through_view(stack).and_then(|_| tables::pace_callback(stack))
+    }),
+    ("table", &["foreachi"], tables::pace_callback),
     ("_G", &["pairs"], copy_view),
     ("_G", &["unpack"], check_range),
-    ("_G", &["collectgarbage"], note_collector),
+    ("string", &["format"], strings::count_arguments),
+    ("_G", &["tonumber"], strings::count_arguments),
     ("string", &["match", "gmatch", "gsub"], check_pattern),
     ("string", &["find"], |stack| if stack.is_true(4) { Ok(0) } else { check_pattern(stack) }),
     // Each coroutine counts its own instructions, so a tree of short ones would never pause.
-    ("coroutine", &["create", "wrap", "resume"], |stack| stack.pace().map(|()| 0)),
+    ("coroutine", &["create"], |stack| stack.pace().map(|()| 0)),
 ];
 
 /// The parts of the environment that only the interpreter can reach.
@@ -97,17 +103,14 @@ fn note_position(stack: &mut Stack<'_>) -> Returned {
     Ok(1)
 }
 
-fn note_collector(stack: &mut Stack<'_>) -> Returned {
-    stack.run().has_used_collector = true;
-    Ok(0)
-}
-
 fn load_string(stack: &mut Stack<'_>) -> Returned {
     let code = stack.text_argument(1)?;
     let name = stack.text(2).unwrap_or_else(|| code.clone());
-    let name: Vec<u8> = name.iter().copied().take_while(|byte| *byte != 0).collect();
+    stack.spend(name.len())?;
+    let name = &name[..memchr::memchr(0, &name).unwrap_or(name.len())];
+    let name = CString::new(name).unwrap_or_default();
     stack.push_nil();
-    Ok(if stack.compile(&code, &CString::new(name).unwrap_or_default()) { 1 } else { 2 })
+    Ok(if stack.compile_paced(&code, &name)? { 1 } else { 2 })
 }
 
 /// If the first argument is a view, replaces it with its content.
@@ -163,6 +166,7 @@ fn check_range(stack: &mut Stack<'_>) -> Returned {
     if last - first >= f64::from(RESULTS_MAX) {
         return Err("too many results to unpack".into());
     }
+    stack.spend((last - first) as usize)?;
     // Lua must see the very bounds that were checked.
     for (index, bound) in (2..=stack.top()).zip([first, last]) {
         stack.push_number(bound);

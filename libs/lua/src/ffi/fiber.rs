@@ -16,10 +16,9 @@ use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult, Yielder};
 use mlua_sys as sys;
 
-use super::{Raise, Stack, State, native};
+use super::{Raise, Stack, State};
 use crate::host::{BlockingHost, Stop};
 
-const INSTRUCTIONS_PER_PAUSE: i32 = 5000;
 const CANCELLED: Stop = Stop("the script was cancelled");
 const NO_HOST: Stop = Stop("the script has no server");
 const PANICKED: Stop = Stop("the server has failed");
@@ -69,12 +68,8 @@ impl State {
             unsafe {
                 let shared = shared.as_ref();
                 shared.fiber.yielder.set(Some(yielder.into()));
-                sys::lua_sethook(
-                    lua,
-                    Some(native::hook),
-                    sys::LUA_MASKCOUNT,
-                    INSTRUCTIONS_PER_PAUSE,
-                );
+                shared.meter.clear();
+                shared.meter.wind_up(lua);
                 shared.may_fail.set(true);
                 let status = sys::lua_pcall(lua, arguments, 1, 1);
                 shared.may_fail.set(false);
@@ -147,27 +142,42 @@ impl Waiter<'_> {
     }
 }
 
+impl FiberState {
+    fn with_host<T>(
+        &self,
+        ask: impl FnOnce(&mut dyn BlockingHost, Waiter<'_>) -> Result<T, Stop>,
+    ) -> Result<T, Stop> {
+        let mut host = self.host.take().ok_or(NO_HOST)?;
+        // SAFETY: The pointer is set only while a fiber borrows the host. It is taken during this
+        // use, so there is no other.
+        let ask = || ask(unsafe { host.as_mut() }, Waiter(self));
+        let answer = catch_unwind(AssertUnwindSafe(ask)).unwrap_or_else(|panic| {
+            self.panic.set(Some(panic));
+            Err(PANICKED)
+        });
+        self.host.set(Some(host));
+        answer
+    }
+}
+
 impl Stack<'_> {
     /// Calls `ask` with the host. Fails if the host stops the script.
     pub(crate) fn with_host<T>(
         &mut self,
         ask: impl FnOnce(&mut Self, &mut dyn BlockingHost, Waiter<'_>) -> Result<T, Stop>,
     ) -> Result<T, Raise> {
-        let shared = &self.shared.fiber;
-        let Some(mut host) = shared.host.take() else { return Err(self.stop(NO_HOST)) };
-        // SAFETY: The pointer is set only while a fiber borrows the host. It is taken during this
-        // use, so there is no other.
-        let ask = || ask(self, unsafe { host.as_mut() }, Waiter(shared));
-        let answer = catch_unwind(AssertUnwindSafe(ask)).unwrap_or_else(|panic| {
-            shared.panic.set(Some(panic));
-            Err(PANICKED)
-        });
-        shared.host.set(Some(host));
+        let fiber = &self.shared.fiber;
+        let answer = fiber.with_host(|host, waiter| ask(self, host, waiter));
         answer.map_err(|stop| self.stop(stop))
     }
 
-    /// Lets the host run other tasks, or stop the script.
-    pub(crate) fn pause(&mut self) -> Result<(), Raise> {
-        self.with_host(|_, host, waiter| host.pause(waiter))
+    /// Lets the host run other tasks, or stop the script. Nothing else can reach the Lua state
+    /// meanwhile, so borrowed strings stay.
+    #[cold]
+    pub(crate) fn pause(&self) -> Result<(), Raise> {
+        self.check_stop()?;
+        self.shared.meter.clear();
+        let answer = self.shared.fiber.with_host(|host, waiter| host.pause(waiter));
+        answer.map_err(|stop| self.stop(stop))
     }
 }

@@ -10,12 +10,20 @@
 //!
 //! A [`Native`] returns its error, which is raised after its frame is gone.
 
+mod callbacks;
+mod collector;
+mod compiler;
+mod coroutines;
+mod elements;
 mod fiber;
+mod meter;
 mod native;
 mod stack;
 mod state;
 
+pub(crate) use collector::Collector;
 pub(crate) use fiber::Waiter;
+pub(crate) use meter::{BYTES_PER_WORK, VALUE_WORK};
 pub(crate) use native::{Native, Raise, Returned};
 pub(crate) use stack::{Reference, Stack, Value};
 pub(crate) use state::State;

@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use mlua_sys::{self as sys, lua_Debug, lua_State};
 
 use super::Stack;
+use super::meter::call_hook_after;
 use crate::host::Stop;
 
 /// How many values on top of the stack a function returns, or its error.
@@ -75,12 +76,12 @@ impl Stack<'_> {
     pub(super) fn stop(&self, stop: Stop) -> Raise {
         self.shared.fiber.stop.set(Some(stop));
         // The next instruction fails again, so `pcall` cannot keep the script alive.
-        // SAFETY: A hook may be set at any time.
-        unsafe { sys::lua_sethook(self.lua, Some(hook), sys::LUA_MASKCOUNT, 1) };
+        // SAFETY: The thread is running.
+        unsafe { call_hook_after(self.lua, 1) };
         Raise::Reply(stop.0)
     }
 
-    fn check_stop(&self) -> Result<(), Raise> {
+    pub(super) fn check_stop(&self) -> Result<(), Raise> {
         self.shared.fiber.stop.get().map_or(Ok(()), |stop| Err(self.stop(stop)))
     }
 
@@ -143,14 +144,26 @@ fn run(mut stack: Stack<'_>, body: impl FnOnce(&mut Stack<'_>) -> Returned) -> E
 
 /// # Safety
 /// Lua must just have called the caller, whose frame must have nothing to drop.
-unsafe fn enter(
+pub(super) unsafe fn enter(
     lua: *mut lua_State,
+    body: impl FnOnce(&mut Stack<'_>) -> Returned + Copy,
+) -> c_int {
+    // SAFETY: The stack is as Lua has passed it.
+    unsafe { enter_above(lua, sys::lua_gettop(lua), body) }
+}
+
+/// # Safety
+/// Lua must have called the caller with at least so many arguments. The caller's frame must have
+/// nothing to drop.
+pub(super) unsafe fn enter_above(
+    lua: *mut lua_State,
+    arguments: c_int,
     body: impl FnOnce(&mut Stack<'_>) -> Returned + Copy,
 ) -> c_int {
     // SAFETY: Lua gives functions and hooks `LUA_MINSTACK` free slots. When `run` has returned, no
     // frame that an error skips has anything to drop.
     unsafe {
-        match run(Stack::new(lua, sys::lua_gettop(lua)), body) {
+        match run(Stack::new(lua, arguments), body) {
             Exit::Return(results) => results,
             Exit::Raise => sys::lua_error(lua),
             Exit::RaiseWithPosition => {
@@ -165,7 +178,7 @@ unsafe fn enter(
 
 /// # Safety
 /// That upvalue of the running closure must have been made from a [`Native`].
-unsafe fn native_at(lua: *mut lua_State, upvalue: c_int) -> Native {
+pub(super) unsafe fn native_at(lua: *mut lua_State, upvalue: c_int) -> Native {
     // SAFETY: Without the debug library, scripts cannot change upvalues.
     unsafe {
         let pointer = sys::lua_touserdata(lua, sys::lua_upvalueindex(upvalue));
@@ -202,8 +215,9 @@ pub(super) unsafe extern "C-unwind" fn hook(lua: *mut lua_State, _: *mut lua_Deb
     // SAFETY: Lua calls this as a count hook, which may raise errors.
     unsafe {
         enter(lua, |stack| {
-            stack.check_stop()?;
-            stack.pause().map(|()| 0)
+            stack.pause()?;
+            stack.shared.meter.wind_up(lua);
+            Ok(0)
         });
     }
 }

@@ -4,7 +4,6 @@
 //! borrow the stack mutably, so a borrowed string cannot be collected.
 
 use std::cell::RefMut;
-use std::ffi::CStr;
 use std::ptr;
 
 use mlua_sys::{self as sys, lua_State};
@@ -91,15 +90,20 @@ impl Stack<'_> {
     }
 
     /// The positive index of a value that must be a table.
-    fn table(&self, index: i32) -> i32 {
+    pub(super) fn table(&self, index: i32) -> i32 {
         let index = self.absolute(index);
         // SAFETY: The index is valid.
         assert!(unsafe { sys::lua_type(self.lua, index) } == sys::LUA_TTABLE, "not a Lua table");
         index
     }
 
+    pub(super) fn has_value(&self, index: i32) -> bool {
+        index != 0 && index.abs() <= self.top()
+    }
+
+    #[inline]
     pub(crate) fn value(&self, index: i32) -> Value<'_> {
-        if index == 0 || index.abs() > self.top() {
+        if !self.has_value(index) {
             return Value::Nil;
         }
         // SAFETY: The index is checked.
@@ -115,7 +119,7 @@ impl Stack<'_> {
     /// # Safety
     /// The stack has a value at `index`.
     #[inline]
-    unsafe fn value_at(&self, index: i32) -> Value<'_> {
+    pub(super) unsafe fn value_at(&self, index: i32) -> Value<'_> {
         // SAFETY: The index is valid. A string does not move, and stays on the stack while `self`
         // is borrowed.
         unsafe {
@@ -146,6 +150,19 @@ impl Stack<'_> {
                     .then(|| sys::lua_tonumber(self.lua, index))
             },
             _ => None,
+        }
+    }
+
+    /// If the value is a number, replaces it with the string that Lua makes of it.
+    pub(crate) fn coerce_to_string(&mut self, index: i32) {
+        if !self.has_value(index) {
+            return;
+        }
+        // SAFETY: The index is checked, and the conversion only allocates.
+        unsafe {
+            if sys::lua_type(self.lua, index) == sys::LUA_TNUMBER {
+                sys::lua_tolstring(self.lua, index, ptr::null_mut());
+            }
         }
     }
 
@@ -314,20 +331,5 @@ impl Stack<'_> {
             self.truncate(self.absolute(key));
         }
         Ok(())
-    }
-
-    /// Compiles source text. Pushes its function and returns true, or pushes a message.
-    pub(crate) fn compile(&self, code: &[u8], name: &CStr) -> bool {
-        // Lua trusts bytecode, which it knows by the first byte. After a space that byte is a
-        // syntax error.
-        let code = if code.starts_with(b"\x1b") { b" \x1b" } else { code };
-        self.reserve(1);
-        self.shared.may_fail.set(true);
-        // SAFETY: There is room, and the parser catches its own errors.
-        let status = unsafe {
-            sys::luaL_loadbuffer(self.lua, code.as_ptr().cast(), code.len(), name.as_ptr())
-        };
-        self.shared.may_fail.set(false);
-        status == 0
     }
 }

@@ -10,6 +10,7 @@ use mlua_sys::{self as sys, lua_State};
 
 use super::Stack;
 use super::fiber::FiberState;
+use super::meter::{Meter, allocate_metered};
 use crate::run_state::RunState;
 
 /// Lua nests at most 225 C calls, the largest with a buffer of 8 KiB. That leaves the host's
@@ -26,6 +27,7 @@ pub(super) struct GlobalState {
     /// Whether an allocation may fail, because Lua's own code is running.
     pub(super) may_fail: Cell<bool>,
     pub(super) fiber: FiberState,
+    pub(super) meter: Meter,
     pub(super) run: RefCell<RunState>,
 }
 
@@ -49,7 +51,7 @@ impl State {
         // SAFETY: `shared` is freed after the state is closed. These calls fail only for lack of
         // memory, which the allocator does not report now.
         let lua = unsafe {
-            let lua = sys::lua_newstate(allocate, shared.as_ptr().cast());
+            let lua = sys::lua_newstate(allocate_metered, shared.as_ptr().cast());
             for open in [
                 sys::luaopen_base,
                 sys::luaopen_table,
@@ -102,7 +104,7 @@ impl Drop for State {
 }
 
 /// Lua's `lua_Alloc`.
-unsafe extern "C" fn allocate(
+pub(super) unsafe extern "C" fn allocate(
     shared: *mut c_void,
     block: *mut c_void,
     old_bytes: usize,

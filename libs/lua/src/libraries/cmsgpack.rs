@@ -1,7 +1,8 @@
 //! `cmsgpack`: MessagePack, with the types that Redis' library knows.
 
 use super::Functions;
-use crate::ffi::{Raise, Returned, Stack, Value};
+use super::output::append;
+use crate::ffi::{BYTES_PER_WORK, Raise, Returned, Stack, Value};
 
 pub(super) const FUNCTIONS: Functions = &[
     ("pack", pack),
@@ -37,10 +38,10 @@ fn encode(stack: &mut Stack<'_>, index: i32, depth: usize, out: &mut Vec<u8>) ->
                 len @ ..32 => out.push(0xa0 | len as u8),
                 len => push_sized(out, 0xd9, width_of(len as u64), len as u64),
             }
-            out.extend_from_slice(bytes);
+            append(stack, out, bytes)?;
         }
         Value::Table if depth < DEPTH_MAX => {
-            let shape = stack.shape(index);
+            let shape = stack.paced_shape(index)?;
             let is_array = shape.last_position == Some(shape.entries);
             let (short, sized) = if is_array { (0x90, 0xdb) } else { (0x80, 0xdd) };
             match shape.entries as u64 {
@@ -162,7 +163,9 @@ fn decode_head(stack: &Stack<'_>, offset: &mut usize) -> Result<Option<(u64, boo
         }
         0xd9..=0xdb => {
             let len = number(marker - 0xd9)?;
-            stack.push_bytes(take(len)?);
+            let bytes = take(len)?;
+            stack.spend(bytes.len() / BYTES_PER_WORK)?;
+            stack.push_bytes(bytes);
         }
         0xdc..=0xdf => return Ok(Some((number(1 + (marker & 1))?, marker >= 0xde))),
         _ => return Err("Bad data format in input.".into()),

@@ -1,12 +1,16 @@
-//! The libraries that Redis adds to Lua.
+//! The libraries that Redis adds to Lua, and the functions of Lua's own that must be able to pause.
 
 mod bit;
 pub(crate) mod cjson;
 mod cmsgpack;
+mod collector;
+mod output;
 mod random;
 mod redis;
 pub(crate) mod register;
+pub(crate) mod strings;
 mod structs;
+pub(crate) mod tables;
 mod values;
 
 use crate::ffi::{Native, Stack, Value};
@@ -16,12 +20,15 @@ type Functions = &'static [(&'static str, Native)];
 /// Adds the libraries to the table on top of the stack.
 pub(crate) fn install(stack: &mut Stack<'_>) {
     for (library, functions) in [
+        ("_G", collector::FUNCTIONS),
         ("bit", bit::FUNCTIONS),
         ("cjson", cjson::FUNCTIONS),
         ("cmsgpack", cmsgpack::FUNCTIONS),
         ("math", random::FUNCTIONS),
         ("redis", redis::FUNCTIONS),
+        ("string", strings::FUNCTIONS),
         ("struct", structs::FUNCTIONS),
+        ("table", tables::FUNCTIONS),
     ] {
         if stack.field(-1, library) == Value::Nil {
             stack.pop();
@@ -37,4 +44,7 @@ pub(crate) fn install(stack: &mut Stack<'_>) {
         }
         stack.set_field(library);
     }
+    stack.field(-1, "coroutine");
+    stack.follow_coroutines();
+    stack.pop();
 }

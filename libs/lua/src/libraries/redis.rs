@@ -2,10 +2,11 @@
 
 use std::mem::take;
 
+use super::output::CHUNK_BYTES;
 use super::{Functions, register};
 use crate::ffi::{Raise, Returned, Stack, Value};
 use crate::numbers::{push_bulk, push_bulk_number, push_header};
-use crate::{LogLevel, Protocol, digest, from_resp};
+use crate::{LogLevel, Protocol, from_resp, hexadecimal};
 
 pub(super) const FUNCTIONS: Functions = &[
     ("call", |stack| if call(stack)? { Ok(1) } else { Err(Raise::Top) }),
@@ -126,5 +127,10 @@ fn sha1_hex(stack: &mut Stack<'_>) -> Returned {
     if stack.top() != 1 {
         return Err(Raise::Reply("wrong number of arguments"));
     }
-    stack.return_bytes(&digest(&stack.text(1).unwrap_or_default()))
+    let mut hash = sha1_smol::Sha1::new();
+    for chunk in stack.text(1).unwrap_or_default().chunks(CHUNK_BYTES) {
+        stack.spend(chunk.len())?;
+        hash.update(chunk);
+    }
+    stack.return_bytes(&hexadecimal(hash.digest()))
 }

@@ -1,7 +1,8 @@
 //! `struct`: packs values into binary records, as a format string says.
 
 use super::Functions;
-use crate::ffi::{Raise, Returned, Stack};
+use super::output::append;
+use crate::ffi::{BYTES_PER_WORK, Raise, Returned, Stack};
 
 pub(super) const FUNCTIONS: Functions = &[("pack", pack), ("unpack", unpack), ("size", size)];
 
@@ -32,8 +33,9 @@ impl<'f> Format<'f> {
     }
 
     /// The next field with its length.
-    fn next(&mut self) -> Result<Option<(Kind, usize)>, Raise> {
+    fn next(&mut self, stack: &Stack<'_>) -> Result<Option<(Kind, usize)>, Raise> {
         while let Some(&option) = self.rest.split_off_first() {
+            stack.pace()?;
             let integer = if option.is_ascii_lowercase() { Kind::Signed } else { Kind::Unsigned };
             return Ok(Some(match option {
                 b'b' | b'B' => (integer, 1),
@@ -127,7 +129,7 @@ fn pack(stack: &mut Stack<'_>) -> Returned {
     let mut format = Format::new(&format);
     let mut out = Vec::new();
     let mut index = 1;
-    while let Some((kind, len)) = format.next()? {
+    while let Some((kind, len)) = format.next(stack)? {
         stack.require_room(out.len())?;
         out.resize(format.align(out.len(), kind, len), 0);
         index += i32::from(kind != Kind::Padding);
@@ -136,9 +138,8 @@ fn pack(stack: &mut Stack<'_>) -> Returned {
             Kind::Characters | Kind::Terminated => {
                 let text = stack.text_argument(index)?;
                 let text = if len == 0 { Some(&*text) } else { text.get(..len) };
-                out.extend(
-                    text.ok_or_else(|| Raise::Argument(index + 1, "string too short".into()))?,
-                );
+                let too_short = || Raise::Argument(index + 1, "string too short".into());
+                append(stack, &mut out, text.ok_or_else(too_short)?)?;
                 out.extend((kind == Kind::Terminated).then_some(0));
             }
             _ => {
@@ -164,7 +165,7 @@ fn unpack(stack: &mut Stack<'_>) -> Returned {
         .map_err(|_| Raise::Argument(3, "offset must be 1 or greater".into()))?;
     let too_short = || Raise::Argument(2, "data string too short".into());
     stack.truncate(2);
-    while let Some((kind, mut len)) = format.next()? {
+    while let Some((kind, mut len)) = format.next(stack)? {
         stack.require_room(0)?;
         offset = format.align(offset, kind, len);
         if kind == Kind::Characters && len == 0 {
@@ -175,9 +176,10 @@ fn unpack(stack: &mut Stack<'_>) -> Returned {
         let data = stack.text_argument(2)?;
         let rest = data.get(offset..).ok_or_else(too_short)?;
         if kind == Kind::Terminated {
-            len = rest.iter().position(|byte| *byte == 0).ok_or("unfinished string in data")?;
+            len = memchr::memchr(0, rest).ok_or("unfinished string in data")?;
         }
         let bytes = rest.get(..len).ok_or_else(too_short)?;
+        stack.spend(len / BYTES_PER_WORK)?;
         match kind {
             Kind::Padding => {}
             Kind::Characters | Kind::Terminated => stack.push_bytes(bytes),
@@ -194,7 +196,7 @@ fn size(stack: &mut Stack<'_>) -> Returned {
     let mut format = Format::new(&format);
     let mut size = 0;
     let varies = |option| Raise::Argument(1, format!("option '{option}' has no fixed size"));
-    while let Some(field) = format.next()? {
+    while let Some(field) = format.next(stack)? {
         match field {
             (Kind::Terminated, _) => return Err(varies("s")),
             (Kind::Characters, 0) => return Err(varies("c0")),

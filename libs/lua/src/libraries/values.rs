@@ -46,6 +46,19 @@ impl Stack<'_> {
         self.text(index).ok_or_else(|| self.expected(index, "string"))
     }
 
+    /// Takes no number. [`Self::coerce_to_string`] comes first where Lua would take one.
+    #[inline]
+    pub(crate) fn string_argument(&self, index: i32) -> Result<&[u8], Raise> {
+        match self.value(index) {
+            Value::String(bytes) => Ok(bytes),
+            _ => Err(self.expected(index, "string")),
+        }
+    }
+
+    pub(crate) fn table_argument(&self, index: i32) -> Result<(), Raise> {
+        if self.value(index) == Value::Table { Ok(()) } else { Err(self.expected(index, "table")) }
+    }
+
     pub(crate) fn number_argument(&self, index: i32) -> Result<f64, Raise> {
         self.number(index).ok_or_else(|| self.expected(index, "number"))
     }
@@ -58,14 +71,25 @@ impl Stack<'_> {
         if self.value(index) == Value::Nil { Ok(default) } else { self.integer_argument(index) }
     }
 
+    #[cold]
     fn expected(&self, index: i32, wanted: &str) -> Raise {
         let found = if index > self.top() { "no value" } else { self.value(index).type_name() };
         Raise::Argument(index, format!("{wanted} expected, got {found}"))
     }
 
+    /// For the reply of a script, which has no host to pause for.
     pub(crate) fn shape(&mut self, table: i32) -> Shape {
+        let Ok(shape) = self.survey::<Infallible>(table, |_| Ok(()));
+        shape
+    }
+
+    pub(crate) fn paced_shape(&mut self, table: i32) -> Result<Shape, Raise> {
+        self.survey(table, Self::pace)
+    }
+
+    fn survey<E>(&mut self, table: i32, pace: impl Fn(&Self) -> Result<(), E>) -> Result<Shape, E> {
         let mut shape = Shape { entries: 0, last_position: Some(0) };
-        let Ok(()) = self.for_each::<Infallible>(table, |stack, key, _| {
+        self.for_each(table, |stack, key, _| {
             shape.entries += 1;
             shape.last_position = match stack.value(key) {
                 Value::Number(key) if key >= 1.0 && key.fract() == 0.0 => {
@@ -73,19 +97,18 @@ impl Stack<'_> {
                 }
                 _ => None,
             };
-            Ok(())
-        });
-        shape
+            pace(stack)
+        })?;
+        Ok(shape)
     }
 
     pub(crate) fn require_room(&self, bytes: usize) -> Result<(), Raise> {
         if self.has_room(bytes) { Ok(()) } else { Err("not enough memory".into()) }
     }
 
-    /// Counts a step of long work, and lets the host pause or stop it now and then.
-    pub(crate) fn pace(&mut self) -> Result<(), Raise> {
-        self.run().steps += 1;
-        if self.run().steps.is_multiple_of(4096) { self.pause() } else { Ok(()) }
+    #[inline]
+    pub(crate) fn require_memory(&self, bytes: usize) -> Result<(), Raise> {
+        if self.has_memory(bytes) { Ok(()) } else { Err("not enough memory".into()) }
     }
 
     /// Pushes a table with one field.

@@ -2,19 +2,21 @@
 
 use super::{DEPTH_MAX, Settings, Switch, require_one_argument};
 use crate::ffi::{Raise, Returned, Stack};
+use crate::libraries::output::copy;
 
 pub(super) fn decode(stack: &mut Stack<'_>) -> Returned {
     require_one_argument(stack)?;
-    let text = stack.text_argument(1)?.into_owned();
+    let mut text = Vec::new();
+    copy(stack, &mut text, &stack.text_argument(1)?)?;
     if let [0, _, ..] | [_, 0, ..] = text[..] {
         return Err("JSON parser does not support UTF-16 or UTF-32".into());
     }
     let settings = stack.run().json;
     let mut decoder =
         Decoder { rest: &text, len: text.len(), start: 0, string: Vec::new(), settings };
-    let first = decoder.token();
+    let first = decoder.token(stack)?;
     decoder.value(stack, first, 0)?;
-    match decoder.token() {
+    match decoder.token(stack)? {
         Token::End => Ok(1),
         other => Err(decoder.expected("the end", other)),
     }
@@ -66,7 +68,7 @@ impl Decoder<'_> {
             .into());
         }
         stack.push_table(0);
-        let mut token = self.token();
+        let mut token = self.token(stack)?;
         if token == Token::Punctuation(closing) {
             return Ok(());
         }
@@ -78,8 +80,8 @@ impl Decoder<'_> {
             }
             self.value(stack, token, depth)?;
             stack.set()?;
-            match self.token() {
-                Token::Punctuation(b',') => token = self.token(),
+            match self.token(stack)? {
+                Token::Punctuation(b',') => token = self.token(stack)?,
                 Token::Punctuation(byte) if byte == closing => break,
                 other if closing == b']' => return Err(self.expected("comma or array end", other)),
                 other => return Err(self.expected("comma or object end", other)),
@@ -94,19 +96,20 @@ impl Decoder<'_> {
             return Err(self.expected("object key string", token));
         }
         stack.push_bytes(&self.string);
-        match self.token() {
-            Token::Punctuation(b':') => Ok(self.token()),
+        match self.token(stack)? {
+            Token::Punctuation(b':') => self.token(stack),
             other => Err(self.expected("colon", other)),
         }
     }
 
-    fn token(&mut self) -> Token {
+    fn token(&mut self, stack: &Stack<'_>) -> Result<Token, Raise> {
         while let [b' ' | b'\t' | b'\r' | b'\n', rest @ ..] = self.rest {
+            stack.spend(1)?;
             self.rest = rest;
         }
         self.start = self.len - self.rest.len();
         let (token, rest) = match self.rest {
-            [] | [0, ..] => return Token::End,
+            [] | [0, ..] => return Ok(Token::End),
             [byte @ (b'{' | b'}' | b'[' | b']' | b',' | b':'), rest @ ..] => {
                 (Token::Punctuation(*byte), rest)
             }
@@ -115,28 +118,30 @@ impl Decoder<'_> {
             [b'n', b'u', b'l', b'l', rest @ ..] => (Token::Null, rest),
             [b'"', rest @ ..] => {
                 self.rest = rest;
-                return self.string();
+                return self.string(stack);
             }
             [first, ..] => match number(self.rest, self.settings.decodes_invalid) {
                 Some((number, rest)) => (Token::Number(number), rest),
                 None if matches!(first, b'-' | b'0'..=b'9') => {
-                    return Token::Invalid("invalid number");
+                    return Ok(Token::Invalid("invalid number"));
                 }
-                None => return Token::Invalid("invalid token"),
+                None => return Ok(Token::Invalid("invalid token")),
             },
         };
+        stack.spend(self.rest.len() - rest.len())?;
         self.rest = rest;
-        token
+        Ok(token)
     }
 
-    fn string(&mut self) -> Token {
+    fn string(&mut self, stack: &Stack<'_>) -> Result<Token, Raise> {
         self.string.clear();
         let problem = loop {
+            stack.spend(1)?;
             let (byte, rest) = match self.rest {
                 [] | [0, ..] => break "unexpected end of string",
                 [b'"', rest @ ..] => {
                     self.rest = rest;
-                    return Token::String;
+                    return Ok(Token::String);
                 }
                 [b'\\', b'u', ..] => {
                     let units = self.rest.chunks_exact(6).map_while(code_unit);
@@ -160,7 +165,7 @@ impl Decoder<'_> {
             self.rest = rest;
         };
         self.start = self.len - self.rest.len();
-        Token::Invalid(problem)
+        Ok(Token::Invalid(problem))
     }
 
     fn expected(&self, wanted: &str, found: Token) -> Raise {

@@ -2,6 +2,7 @@
 
 use super::{DEPTH_MAX, Settings, Switch, require_one_argument};
 use crate::ffi::{Raise, Returned, Stack, Value};
+use crate::libraries::output::CHUNK_BYTES;
 use crate::numbers;
 
 /// As in Redis, a table with a higher key, such as a time in milliseconds, is an object.
@@ -39,7 +40,7 @@ impl Encoder {
         if depth > self.settings.encode_depth_max.min(DEPTH_MAX) {
             return Err(format!("Cannot serialise, excessive nesting ({depth})").into());
         }
-        let shape = stack.shape(table);
+        let shape = stack.paced_shape(table)?;
         let Some(len @ 1..=ARRAY_LEN_MAX) = shape.last_position else {
             return self.object(stack, table, depth);
         };
@@ -97,6 +98,15 @@ impl Encoder {
 
     fn string(&mut self, stack: &Stack<'_>, bytes: &[u8]) -> Result<(), Raise> {
         self.out.push(b'"');
+        for chunk in bytes.chunks(CHUNK_BYTES) {
+            stack.spend(chunk.len())?;
+            self.escape(stack, chunk)?;
+        }
+        self.out.push(b'"');
+        Ok(())
+    }
+
+    fn escape(&mut self, stack: &Stack<'_>, bytes: &[u8]) -> Result<(), Raise> {
         for &byte in bytes {
             match byte {
                 b'"' | b'\\' | b'/' => self.out.extend([b'\\', byte]),
@@ -107,12 +117,12 @@ impl Encoder {
                 b'\t' => self.out.extend(b"\\t"),
                 _ if byte.is_ascii_control() => {
                     stack.require_room(self.out.len())?;
+                    stack.pace()?;
                     self.out.extend(format!("\\u{byte:04x}").as_bytes());
                 }
                 _ => self.out.push(byte),
             }
         }
-        self.out.push(b'"');
         Ok(())
     }
 }
