@@ -8,8 +8,6 @@ local error, pcall, type, loadstring, concat = error, pcall, type, loadstring, t
 dofile, loadfile, print, getfenv, setfenv, newproxy = nil
 -- The rest of this library reaches files and processes.
 os = { clock = os.clock }
--- gfind is the old name of gmatch, and needs the same limit on patterns.
-string.gfind = string.gmatch
 
 local function unwrap_error(ok, ...)
   if not ok and type((...)) == "table" and type((...).err) == "string" then

@@ -12,8 +12,6 @@ use crate::ffi::{Native, Raise, Reference, Returned, Stack, State, Value};
 use crate::libraries::{self, strings, tables};
 
 const SOURCE_NAME: &CStr = c"=sandbox";
-/// Lua's matcher recurses for each repetition in a pattern, without a limit of its own.
-const REPETITIONS_MAX: usize = 5000;
 /// The size of the stack that Lua gives a C function.
 const RESULTS_MAX: i32 = 8000;
 
@@ -31,8 +29,6 @@ const GUARDS: &[(&str, &[&str], Native)] = &[
     ("_G", &["unpack"], check_range),
     ("string", &["format"], strings::count_arguments),
     ("_G", &["tonumber"], strings::count_arguments),
-    ("string", &["match", "gmatch", "gsub"], check_pattern),
-    ("string", &["find"], |stack| if stack.is_true(4) { Ok(0) } else { check_pattern(stack) }),
     // Each coroutine counts its own instructions, so a tree of short ones would never pause.
     ("coroutine", &["create"], |stack| stack.pace().map(|()| 0)),
 ];
@@ -171,16 +167,6 @@ fn check_range(stack: &mut Stack<'_>) -> Returned {
     for (index, bound) in (2..=stack.top()).zip([first, last]) {
         stack.push_number(bound);
         stack.replace(index);
-    }
-    Ok(0)
-}
-
-fn check_pattern(stack: &mut Stack<'_>) -> Returned {
-    if let Value::String(pattern) = stack.value(2)
-        && pattern.len() > REPETITIONS_MAX
-        && pattern.iter().filter(|byte| b"?*+-".contains(byte)).count() > REPETITIONS_MAX
-    {
-        return Err("pattern too complex".into());
     }
     Ok(0)
 }

@@ -64,10 +64,38 @@ fn check_stopped(setup: &str, works: &[&str]) {
 }
 
 #[test]
+fn a_search_that_backtracks_is_stopped() {
+    check_stopped(
+        "local s = ('word '):rep(400)",
+        &[
+            "s:match('(.*)@(.*)')",
+            "s:find('.-@')",
+            "s:gmatch('.*@')()",
+            "string.gfind(s, '.*@')()",
+            "s:gsub('.*@', '')",
+            "s:gsub('.*@', {})",
+            "s:find(('.?'):rep(12) .. '@')",
+            "s:find('(.*)%1@')",
+            "s:find('[' .. ('x'):rep(2000) .. ']')",
+            "s:find('%f[' .. ('x'):rep(2000) .. ']')",
+            "s:rep(3):find('%bw@')",
+            "s:gsub('', ('%0'):rep(100))",
+            "while true do pcall(s.match, s, '.*@') end",
+            "coroutine.wrap(function() s:match('.*@') end)()",
+        ],
+    );
+}
+
+#[test]
 fn one_pass_over_a_long_string_is_stopped() {
     check_stopped(
         "local s = ('x'):rep(2^23) local json = '\"' .. s .. '\"' local blank = (' '):rep(2^22)",
         &[
+            "s:find('y', 1, true)",
+            "s:find('xxy')",
+            "s:find('%d')",
+            "s:find('^x*')",
+            "s:gsub('.', {})",
             "s:upper()",
             "s:lower()",
             "s:reverse()",
@@ -156,4 +184,10 @@ fn no_allocation_runs_a_whole_cycle_of_the_collector() {
     let (reply, _) =
         run("collectgarbage('setstepmul', 0)", "return collectgarbage('setstepmul', 400)");
     assert_eq!(reply, ":1000\r\n");
+}
+
+#[test]
+fn an_error_in_a_replacement_has_its_own_line() {
+    let (reply, _) = run("", "string.gsub('a', '.', function()\n\nerror('x') end)");
+    assert!(reply.contains("on @user_script:3."), "{reply}");
 }

@@ -63,4 +63,12 @@ impl Stack<'_> {
         // SAFETY: The table is checked, so there is a value on top.
         unsafe { sys::lua_rawseti_(self.lua, self.table(table), position) };
     }
+
+    /// Stores a string in a table.
+    pub(crate) fn store_bytes(&self, table: i32, position: i32, bytes: &[u8]) {
+        let table = self.table(table);
+        self.push_bytes(bytes);
+        // SAFETY: The table is checked. Only the new string is removed, which nothing borrows.
+        unsafe { sys::lua_rawseti_(self.lua, table, position) };
+    }
 }

@@ -8,7 +8,8 @@
 //! - The allocator enforces the memory limit only while Lua's own code runs. Rust code asks
 //!   [`Stack::has_room`].
 //!
-//! A [`Native`] returns its error, which is raised after its frame is gone.
+//! A [`Native`] returns its error, which is raised after its frame is gone. A function that
+//! calls Lua's code is [`Stepwise`].
 
 mod callbacks;
 mod collector;
@@ -20,6 +21,7 @@ mod meter;
 mod native;
 mod stack;
 mod state;
+mod stepwise;
 
 pub(crate) use collector::Collector;
 pub(crate) use fiber::Waiter;
@@ -27,3 +29,4 @@ pub(crate) use meter::{BYTES_PER_WORK, VALUE_WORK};
 pub(crate) use native::{Native, Raise, Returned};
 pub(crate) use stack::{Reference, Stack, Value};
 pub(crate) use state::State;
+pub(crate) use stepwise::{Next, Stepwise};

@@ -4,7 +4,10 @@ mod bit;
 pub(crate) mod cjson;
 mod cmsgpack;
 mod collector;
+#[cfg(test)]
+mod comparison;
 mod output;
+mod patterns;
 mod random;
 mod redis;
 pub(crate) mod register;
@@ -26,6 +29,7 @@ pub(crate) fn install(stack: &mut Stack<'_>) {
         ("cmsgpack", cmsgpack::FUNCTIONS),
         ("math", random::FUNCTIONS),
         ("redis", redis::FUNCTIONS),
+        ("string", patterns::FUNCTIONS),
         ("string", strings::FUNCTIONS),
         ("struct", structs::FUNCTIONS),
         ("table", tables::FUNCTIONS),
@@ -44,6 +48,10 @@ pub(crate) fn install(stack: &mut Stack<'_>) {
         }
         stack.set_field(library);
     }
+    stack.field(-1, "string");
+    stack.push_stepwise::<patterns::Substitution>();
+    stack.set_field("gsub");
+    stack.pop();
     stack.field(-1, "coroutine");
     stack.follow_coroutines();
     stack.pop();
