@@ -46,6 +46,11 @@ impl Arguments {
         self.missing.is_some()
     }
 
+    /// The memory of the arguments that are parsed so far.
+    pub fn memory_bytes(&self) -> usize {
+        size_of_val(&self.places[..])
+    }
+
     /// Frees memory beyond room for `places` arguments.
     pub fn shrink_to(&mut self, places: usize) {
         self.places.shrink_to(places);

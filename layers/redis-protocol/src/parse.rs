@@ -256,7 +256,7 @@ fn parse_short_bulks(
     missing
 }
 
-enum Line<'a> {
+pub(crate) enum Line<'a> {
     Whole { text: &'a [u8], next: usize },
     Unfinished,
     TooLong,
@@ -264,7 +264,7 @@ enum Line<'a> {
 
 /// The line from `start` to its `\r\n`. As in Redis, the byte after `\r` is not checked.
 #[inline]
-fn line_at(input: &[u8], start: usize, limit: usize) -> Line<'_> {
+pub(crate) fn line_at(input: &[u8], start: usize, limit: usize) -> Line<'_> {
     let rest = input.get(start..).unwrap_or_default();
     // Searching no further than the limit bounds the work for each piece.
     let window = rest.get(..limit).unwrap_or(rest);

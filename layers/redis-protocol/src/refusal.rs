@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use ferrokit_engine::{Error, ErrorKind};
+use ferrokit_work::Stop;
 
 /// `Result` of an operation.
 pub type Result<T, E = Refusal> = std::result::Result<T, E>;
@@ -95,6 +96,12 @@ impl Refusal {
             Self::Text(text) => text,
             Self::Engine(error) => engine_error_text(&error).into(),
         }
+    }
+}
+
+impl From<Stop> for Refusal {
+    fn from(stop: Stop) -> Self {
+        Self::text(stop.0)
     }
 }
 

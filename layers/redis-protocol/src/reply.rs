@@ -2,8 +2,18 @@
 
 use std::ops::ControlFlow;
 
+use ferrokit_work::{FREE_BYTES, Purpose, Reservation};
+
 use crate::integer::push_integer;
 use crate::score::push_score;
+
+/// A buffer takes its length twice while it grows, and so does a value with its copy.
+const RESERVED_PER_BYTE: usize = 2;
+const FREE_LEN: usize = FREE_BYTES / RESERVED_PER_BYTE;
+/// A longer buffer is freed once it is sent.
+const KEPT_LEN_MAX: usize = 1 << 20;
+/// The most that a header and a line end add to a string.
+const FRAME_BYTES_MAX: usize = 32;
 
 /// The version of the protocol that a client speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -18,7 +28,8 @@ pub enum Protocol {
 /// An append-only buffer of replies with a size limit.
 ///
 /// Beyond the limit nothing more is stored, and [`has_overflowed`](Self::has_overflowed) returns
-/// true. The connection is closed then.
+/// true. The connection is closed then. A buffer also overflows if the server has no memory for it,
+/// which only fails the command.
 #[derive(Debug, Default)]
 pub struct Reply {
     bytes: Vec<u8>,
@@ -26,6 +37,11 @@ pub struct Reply {
     protocol: Protocol,
     limit_bytes: usize,
     has_overflowed: bool,
+    memory: Reservation,
+    /// The length that `memory` allows.
+    reserved_len: usize,
+    /// Up to this length, a write needs no look at the three fields above.
+    checked_len: usize,
 }
 
 impl Reply {
@@ -40,7 +56,7 @@ impl Reply {
         self.sent = 0;
         self.has_overflowed = false;
         self.protocol = protocol;
-        self.limit_bytes = limit_bytes;
+        self.set_limit(limit_bytes);
     }
 
     /// The protocol replies are written in.
@@ -65,11 +81,15 @@ impl Reply {
         if self.sent >= self.bytes.len() {
             self.bytes.clear();
             self.sent = 0;
+            if self.reserved_len > KEPT_LEN_MAX {
+                self.shrink_to(FREE_LEN);
+            }
         } else if self.sent >= self.bytes.len() / 2 {
             // The buffer must not grow for a client that always leaves some bytes unread.
             self.bytes.drain(..self.sent);
             self.sent = 0;
         }
+        self.renew_checked_len();
     }
 
     /// Whether a reply did not fit.
@@ -80,6 +100,7 @@ impl Reply {
     /// Notes that a reply did not fit.
     pub fn overflow(&mut self) {
         self.has_overflowed = true;
+        self.checked_len = 0;
     }
 
     /// The capacity of the buffer.
@@ -90,6 +111,9 @@ impl Reply {
     /// Frees memory beyond `capacity` bytes. The buffer must be empty.
     pub fn shrink_to(&mut self, capacity: usize) {
         self.bytes.shrink_to(capacity);
+        self.memory.release();
+        self.reserved_len = 0;
+        self.renew_checked_len();
     }
 
     /// The current end, for [`rewind`](Self::rewind) and [`Self::since`].
@@ -110,8 +134,10 @@ impl Reply {
     }
 
     /// Changes the most unsent bytes.
+    #[inline]
     pub fn set_limit(&mut self, limit_bytes: usize) {
         self.limit_bytes = limit_bytes;
+        self.renew_checked_len();
     }
 
     /// Like [`rewind`](Self::rewind), and clears an overflow that happened since `mark`.
@@ -352,9 +378,35 @@ impl Reply {
     /// Whether `len` more bytes, and a header, are within the limit.
     #[inline]
     fn admit(&mut self, len: usize) -> bool {
-        let fits = self.bytes.len() - self.sent + len + 32 <= self.limit_bytes;
-        self.has_overflowed |= !fits;
-        fits && !self.has_overflowed
+        let end = self.bytes.len() + len + FRAME_BYTES_MAX;
+        end <= self.checked_len || self.admit_up_to(end)
+    }
+
+    #[cold]
+    fn admit_up_to(&mut self, end: usize) -> bool {
+        let fits = !self.has_overflowed && end - self.sent <= self.limit_bytes && self.reserve(end);
+        self.has_overflowed = !fits;
+        self.renew_checked_len();
+        fits
+    }
+
+    fn reserve(&mut self, len: usize) -> bool {
+        if len <= self.reserved_len.max(FREE_LEN) {
+            return true;
+        }
+        let len = len.max(self.reserved_len + FREE_LEN.max(self.reserved_len / 8));
+        let is_reserved = self.memory.cover(Purpose::Replies, RESERVED_PER_BYTE * len).is_ok();
+        if is_reserved {
+            self.reserved_len = len;
+        }
+        is_reserved
+    }
+
+    #[inline]
+    fn renew_checked_len(&mut self) {
+        let len_max = self.limit_bytes.saturating_add(self.sent);
+        let reserved_len = self.reserved_len.max(FREE_LEN);
+        self.checked_len = if self.has_overflowed { 0 } else { len_max.min(reserved_len) };
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use ferrokit_work::Urgency;
 use tokio::sync::watch;
 
 use crate::wire::{Server, Shard, SlotMap};
@@ -89,6 +90,7 @@ pub struct Gate {
     lanes: Box<[ArcSwap<Lane>]>,
     /// Lanes of earlier views, which may still have passes.
     earlier: Mutex<Vec<Weak<Lane>>>,
+    draining: Urgency,
     views: watch::Sender<Arc<View>>,
     /// Microseconds of the monotonic clock. Between the two, commands wait for a new lease.
     lease_until: AtomicU64,
@@ -149,6 +151,7 @@ impl Gate {
         Self {
             lanes: (0..workers).map(|_| ArcSwap::from_pointee(Lane(Arc::clone(&view)))).collect(),
             earlier: Mutex::default(),
+            draining: Urgency::default(),
             views: watch::Sender::new(view),
             lease_until: AtomicU64::new(0),
             down_from: AtomicU64::new(0),
@@ -285,8 +288,14 @@ impl Gate {
         self.views.send_replace(view);
     }
 
+    /// Whether a move or a succession waits for running commands.
+    pub fn is_draining(&self) -> bool {
+        self.draining.is_urged()
+    }
+
     /// Completes when all passes of earlier views are given back.
     pub(crate) async fn drained(&self) {
+        let _urge = self.draining.urge();
         let earlier = lock(&self.earlier).clone();
         while earlier.iter().any(|lane| lane.strong_count() > 0) {
             tokio::time::sleep(DRAIN_PERIOD).await;

@@ -81,12 +81,18 @@ impl Interpreter {
             .filter(|_| options.memory_bytes_max <= MEMORY_BYTES_MAX)
             .ok_or_else(|| format!("ERR Lua cannot start with {options:?}"))?;
         state.reset_collector();
+        state.release_memory();
         Ok(Self { state, sandbox, scripts: BTreeMap::new(), libraries: BTreeMap::new() })
     }
 
     /// Lua's memory, including garbage.
     pub fn memory_bytes(&self) -> usize {
         self.state.bytes()
+    }
+
+    /// Gives back the memory that its calls have reserved of a server. Call it before a rest.
+    pub fn release_memory(&mut self) {
+        self.state.release_memory();
     }
 
     /// Compiles a script.

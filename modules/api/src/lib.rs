@@ -19,6 +19,7 @@
 //! | index other keys | [`follow`], [`commit`] |
 //! | read the time, or draw random numbers | [`env`](mod@env) |
 //! | share the thread during long work | [`pace`] |
+//! | reserve memory, or end early | [`work`] |
 //! | parse and print as Redis does | [`text`] |
 //! | tell errors apart | [`RefusalKind`], [`Cause`], [`refusals!`], [`failure`] |
 //! | run a module without a server | [`host`] |
@@ -119,4 +120,16 @@ pub mod host {
 /// has worked for a whole turn.
 pub mod pace {
     pub use ferrokit_redis::pace::{before, give_way, note_bytes, note_work, pause};
+}
+
+/// The memory of a command, and its end before its time.
+///
+/// A handler keeps a [`Reservation`](work::Reservation) beside each buffer that can grow large. The
+/// reply and the values in the store have theirs. The server may drop a handler's future at any
+/// await before its first commit, and the client then gets an error. Work in several commits calls
+/// [`begin_step`](work::begin_step) between them. Outside a server, nothing is limited or stopped.
+pub mod work {
+    pub use ferrokit_work::{
+        Purpose, Reservation, Stop, Turn, begin_step, bytes_to_hold, check, large_turn,
+    };
 }

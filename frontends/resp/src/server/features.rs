@@ -96,7 +96,8 @@ mod tests {
     #[test]
     fn tenants_may_run_only_these_administrative_commands() {
         let known = "cdc. client|kill client|list client|unblock commandlog| config|get \
-            config|resetstat config|set debug hotkeys| latency| module|list monitor pfdebug pfselftest slowlog|";
+            config|resetstat config|set debug hotkeys| latency| module|list monitor operation| \
+            pfdebug pfselftest slowlog|";
         for entry in registry(Vec::new()).entries() {
             let is_open = entry.scope == Some(Scope::Tenant) && entry.flags.contains(Flags::ADMIN);
             let is_known = known.split(' ').any(|start| entry.name.starts_with(start));

@@ -107,6 +107,8 @@ impl<'c> Collection<'c> {
         combined: &'c mut CombinedWrite,
     ) -> impl Future<Output = Result<Self>> {
         compiled_once(async move {
+            // Another command may commit these changes.
+            ferrokit_work::note_write();
             let Some(open) = &combined.open else {
                 return Box::pin(Self::begin_combined(db, key, kind, combined)).await;
             };

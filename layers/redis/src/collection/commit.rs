@@ -100,7 +100,11 @@ impl Collection<'_> {
     }
 
     pub(super) async fn commit_now(&mut self) -> Result<()> {
+        self.admit_growth()?;
         self.prepare_commit().await?;
+        if self.db.overlay.is_none() {
+            ferrokit_work::begin_commit()?;
+        }
         let is_removed = self.finish_head();
         let pages = if self.keeps_pages() { self.draft.changed_pages().count() } else { 0 };
         let is_changed = self.draft.is_changed();

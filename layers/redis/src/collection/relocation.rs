@@ -12,6 +12,7 @@ use std::cmp::Reverse;
 use ferrokit_engine::{Entry, ErrorKind, WriteBatch};
 use ferrokit_primitives::sort;
 use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_work::{bytes_to_hold, unseen};
 
 use super::Collection;
 use crate::concurrency::Boxed;
@@ -77,7 +78,8 @@ impl Collection<'_> {
                 true => 0,
                 false => self.draft.header.paged_bytes() / COPY_FACTOR_MAX,
             };
-            let limit = worth_copying.clamp(HELD_BYTES_MIN, HELD_BYTES_MAX).min(batch_bytes / 2);
+            let wanted = worth_copying.min(bytes_to_hold());
+            let limit = wanted.clamp(HELD_BYTES_MIN, HELD_BYTES_MAX).min(batch_bytes / 2);
             let held_bytes = self.draft.held_bytes();
             if held_bytes > limit && self.may_relocate() {
                 match self.flush_pages().await {
@@ -134,6 +136,7 @@ impl Collection<'_> {
 
     /// Writes the changed pages under the new id, and drops all pages from the draft.
     async fn flush_pages(&mut self) -> Result<()> {
+        self.admit_growth()?;
         let mut batches = Batches::default();
         if !self.is_relocated {
             self.relocate(&mut batches).await?;
@@ -239,7 +242,9 @@ impl Batches {
         if !self.batch.is_empty() {
             note_work(self.batch.len());
             let options = db.store.logged(&db.write_options());
-            db.tally.join(db.store.commit(Write::Batch(&self.batch), &options).await?.ticket);
+            let write = async { db.store.commit(Write::Batch(&self.batch), &options).await };
+            let written = unseen(write).await?;
+            db.tally.join(written.ticket);
             self.unawaited_bytes += self.batch.bytes();
             self.batch.clear();
         }

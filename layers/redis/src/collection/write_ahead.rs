@@ -6,6 +6,7 @@
 use ferrokit_engine::EditBatch;
 use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
+use ferrokit_work::unseen;
 
 use super::Collection;
 use crate::concurrency::Boxed;
@@ -33,7 +34,7 @@ impl Store {
         }
         let limit = self.engine().stats().get("memory_limit_bytes").filter(|limit| *limit > 0);
         let share = limit.map_or(HELD_BYTES_DEFAULT, |limit| (limit / HELD_SHARE) as usize);
-        share.clamp(HELD_BYTES_MIN, bytes)
+        share.min(ferrokit_work::bytes_to_hold()).clamp(HELD_BYTES_MIN, bytes)
     }
 }
 
@@ -74,7 +75,8 @@ impl<'c> Collection<'c> {
         if store.is_too_long(self.key) {
             return Err(store.too_long(self.key));
         }
-        let written = self.write_new_pages().await;
+        self.admit_growth()?;
+        let written = unseen(self.write_new_pages()).await;
         store.reclaimer().note_pages(self.draft.header.id);
         written?;
         for buffer in self.draft.buffers.iter_mut().filter(|it| it.change != Change::None) {

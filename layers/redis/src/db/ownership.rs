@@ -14,7 +14,7 @@ use crate::write_path::Write;
 
 /// Returns an id that no pages have. A random one needs no counter that outlives a crash.
 pub(crate) fn new_collection_id<'a>(db: &'a mut Db<'_>) -> Boxed<'a, CollectionId> {
-    Box::pin(async move {
+    Box::pin(ferrokit_work::unseen(async move {
         Box::pin(db.store.help_reclaimer(db.tally)).await;
         let reclaimer = db.store.reclaimer();
         if reclaimer.needs_marker() {
@@ -29,7 +29,7 @@ pub(crate) fn new_collection_id<'a>(db: &'a mut Db<'_>) -> Boxed<'a, CollectionI
                 return Ok(id);
             }
         }
-    })
+    }))
 }
 
 /// Returns the key whose head has these pages, if there is one.

@@ -7,6 +7,7 @@ use ferrokit_engine::{
     Edit, EditValue, Entry, KeyspaceId, Parts, Span, UnixMillis, Update, WriteBatch, WriteOptions,
 };
 use ferrokit_protocol::refusal::{Result, unless_damaged};
+use ferrokit_work::{Purpose, Reservation};
 use smallvec::SmallVec;
 
 use super::Db;
@@ -29,6 +30,8 @@ use crate::write_path::{Change, Condition, Expiry, Write};
 
 /// What a batch needs beside a key and its string: the head, and the keys of pages and owners.
 const BATCH_SPARE_BYTES: usize = 64;
+/// A string that is read is in the engine's buffer, and in the copy of its reader.
+const COPIES_OF_READ: usize = 2;
 
 /// What a key holds.
 #[derive(Clone, Copy)]
@@ -137,13 +140,30 @@ impl Db<'_> {
         let page = first_page_key(head.id);
         let mut pages = self.at(PAGES);
         let is_there = if spans == [Span::ALL] {
+            let mut memory = pages.reserve_for_read(&page).await?;
             // An engine may copy the spans that it lends.
-            let mut lend = |entry: Entry<'_>| visit(head.lend(Parts::of(entry, spans)));
+            let mut lend = |entry: Entry<'_>| {
+                // The reader reserves its own, and now finds room for that.
+                memory.release();
+                visit(head.lend(Parts::of(entry, spans)));
+            };
             pages.peek_entry(&page, &mut lend).await?
         } else {
             pages.peek_entry_parts(&page, spans, &mut |parts| visit(head.lend(parts))).await?
         };
         if is_there { Ok(()) } else { Err(missing_page(key).into()) }
+    }
+
+    /// Waits until there is memory to read a whole page.
+    async fn reserve_for_read(&mut self, page: &[u8]) -> Result<Reservation> {
+        let mut memory = Reservation::default();
+        if ferrokit_work::is_stoppable() && ferrokit_work::bytes_to_hold() < usize::MAX {
+            let mut len = 0;
+            self.peek_entry_parts(page, &[], &mut |parts| len = parts.value_len()).await?;
+            let sleep = |time| self.store.env().timer.sleep(time);
+            memory.cover_patiently(Purpose::Values, COPIES_OF_READ * len, sleep).await?;
+        }
+        Ok(memory)
     }
 
     /// Whether a value that is put under a key gets a page.
@@ -393,6 +413,7 @@ impl Db<'_> {
         (stored, expire_at): Stored<'_>,
         old: Option<StringHead>,
     ) -> Result<()> {
+        self.store.admit_write(stored.len())?;
         if !self.needs_page(key, stored) {
             return self.write_entry(key, Some((stored, expire_at)), old).await;
         }

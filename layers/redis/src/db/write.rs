@@ -95,6 +95,7 @@ impl<'s> Db<'s> {
             if self.store.is_too_long(key) {
                 return Err(self.store.too_long(key));
             }
+            self.store.admit_write(stored.len())?;
             if self.describes_writes(key) {
                 return self.put_described(key, (stored, expire_at), existence).await;
             }

@@ -7,6 +7,7 @@ use std::mem::take;
 use std::ops::{Deref, DerefMut, Range};
 
 use ferrokit_engine::{Edit, EditBatch, Splices};
+use ferrokit_work::{Purpose, Reservation};
 
 use super::Description;
 use super::resident::{self, ResidentPages};
@@ -29,6 +30,10 @@ const KEPT_PAGE_BYTES_MAX: usize = 8 << 10;
 const GAP_BYTES_MAX: usize = 3;
 /// A shorter range is logged whole if its length changes.
 const COMPARED_BYTES_MIN: usize = 128;
+/// The reservation is renewed after so many copied bytes, or after a 32nd of it.
+const UNRESERVED_BYTES: usize = 256 << 10;
+/// A changed page is also in the commit's batch, and in the engine's log.
+const COPIES_OF_CHANGES: usize = 2;
 
 thread_local! {
     static SPARE: Cell<Option<Box<Draft>>> = const { Cell::new(None) };
@@ -179,6 +184,9 @@ pub(crate) struct Draft {
     revision: u64,
     /// The bytes that were put into pages and sections.
     copied_bytes: usize,
+    memory: Reservation,
+    /// The value of `copied_bytes` when `memory` was renewed.
+    reserved_at: usize,
     /// The pages that earlier writes have left. The draft has none of them.
     pub(crate) resident: Option<Box<ResidentPages>>,
     /// A buffer for the commit.
@@ -212,6 +220,8 @@ impl Draft {
         self.allocations = 0;
         self.has_added = false;
         self.copied_bytes = 0;
+        self.memory.release();
+        self.reserved_at = 0;
         // While the thread ends, the draft is just dropped.
         let _ = SPARE.try_with(|spare| spare.set(Some(self)));
     }
@@ -303,7 +313,20 @@ impl Draft {
         self.revision += u64::from(change != Change::None);
         self.copied_bytes += bytes.len();
         self.buffers[index].reset(bytes, change);
+        if self.copied_bytes - self.reserved_at > UNRESERVED_BYTES.max(self.memory.bytes() / 32) {
+            self.reserve();
+        }
         Place::Page(index)
+    }
+
+    /// Without memory, the command ends at its next pause or at its commit.
+    #[cold]
+    fn reserve(&mut self) {
+        self.reserved_at = self.copied_bytes;
+        let changed: usize = self.changed_pages().map(|(_, page)| page.bytes.len()).sum();
+        let bytes = self.held_bytes() + COPIES_OF_CHANGES * changed;
+        self.memory.shrink_to(bytes);
+        _ = self.memory.cover(Purpose::Values, bytes);
     }
 
     /// Moves a page into the draft, if it is resident.
@@ -385,6 +408,7 @@ impl Draft {
         self.indexes.clear();
         self.buffers.clear();
         self.resident = None;
+        self.memory.release();
     }
 
     /// Moves the head and the pages to another draft, and leaves those of an empty collection.
@@ -397,6 +421,7 @@ impl Draft {
             buffers: take(&mut self.buffers),
             used_buffers: take(&mut self.used_buffers),
             indexes: take(&mut self.indexes),
+            memory: take(&mut self.memory),
             ..Self::default()
         };
         self.head.change = Change::Replaced;

@@ -228,7 +228,7 @@ impl Store {
         );
         let allotments = self.allotments().await?;
         clears.extend(Self::allotments_delta(&allotments));
-        let _all_keys = self.stripes().claim(Claimed::All).await;
+        let _all_keys = self.claim_for_applier(Claimed::All).await;
         let _latches = self.paging().exclude_all_readers().await;
         self.forget_contents().await;
         let replacing = self.begin_replacing();

@@ -71,7 +71,7 @@ impl<'a> Share<'a> {
 
     async fn claim(&self) -> Result<Claim<'a>> {
         if self.is_exclusive {
-            return Ok(self.store.stripes().claim(Claimed::All).await);
+            return Ok(self.store.claim_for_applier(Claimed::All).await);
         }
         let mut names = keys_in(&self.deltas);
         // A write of pages need not change their head.
@@ -80,7 +80,7 @@ impl<'a> Share<'a> {
             let mut db = self.store.db(OWNERS, ClientId::default(), &mut tally);
             names.extend(head_of(&mut db, *id).await?);
         }
-        Ok(self.store.stripes().claim(Claimed::of(names)).await)
+        Ok(self.store.claim_for_applier(Claimed::of(names)).await)
     }
 
     fn tell(&self, claim: &Claim<'_>) {

@@ -116,7 +116,7 @@ impl Store {
         let mut all_keys = Vec::new();
         let mut latches = Vec::new();
         for store in &stores {
-            all_keys.push(store.stripes().claim(Claimed::All).await);
+            all_keys.push(store.claim_for_applier(Claimed::All).await);
             latches.push(store.paging().exclude_all_readers().await);
         }
         shrinking(true, self.commit_deltas(&batch, &self.applier_options())).await?;

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use async_lock::RwLock;
 use ferrokit_engine::{KeyspaceId, KeyspaceLen, Result};
+use ferrokit_work::Urgency;
 
 use super::Store;
+use crate::concurrency::claims::{Claim, Claimed};
 use crate::concurrency::pace::give_way;
 use crate::concurrency::reservation::Reservations;
 use crate::concurrency::stripes::Stripes;
@@ -21,6 +23,7 @@ pub(super) struct Locks {
     swap_seqlock: SwapSeqlock,
     reservations: Arc<Reservations>,
     demotion: RwLock<()>,
+    applier: Urgency,
 }
 
 impl Locks {
@@ -30,6 +33,7 @@ impl Locks {
             swap_seqlock: SwapSeqlock::default(),
             reservations: Arc::default(),
             demotion: RwLock::new(()),
+            applier: Urgency::default(),
         }
     }
 }
@@ -54,6 +58,17 @@ impl Store {
     /// because a script may hold all keys for long. It comes after the keys.
     pub(crate) fn demotion(&self) -> &RwLock<()> {
         &self.locks.demotion
+    }
+
+    /// Locks keys for the applier of a replica. Long commands end rather than hold that up.
+    pub(crate) async fn claim_for_applier(&self, keys: Claimed) -> Claim<'_> {
+        let _urge = self.locks.applier.urge();
+        self.stripes().claim(keys).await
+    }
+
+    /// Whether the applier of a replica waits for keys.
+    pub fn holds_up_applier(&self) -> bool {
+        self.locks.applier.is_urged()
     }
 
     /// This store, but its own work also leaves alone the keys that a [move](crate::transfer) of

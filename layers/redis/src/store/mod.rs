@@ -11,6 +11,7 @@ mod extensions;
 mod listeners;
 mod locks;
 mod paging;
+mod quota;
 pub(crate) mod recording;
 pub(crate) mod settings;
 pub(crate) mod timers;
@@ -32,6 +33,7 @@ use self::paging::Paging;
 pub(crate) use self::paging::{
     Judged, Orphan, Progress, Snapshot, StepOutcome, TOO_OLD, Task, pages_among,
 };
+pub(crate) use self::quota::LARGE_WRITE_BYTES;
 use self::recording::Recording;
 use self::settings::Settings;
 pub use crate::layout::keyspaces::DATABASES;

@@ -3,7 +3,7 @@
 //! The encoding decides what OBJECT ENCODING answers, in which order a hash or a set is listed, and
 //! whether one step of a scan returns all of it.
 
-use std::sync::atomic::{AtomicI64, AtomicU8, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 
 use ferrokit_engine::{Capabilities, Durability};
 
@@ -28,6 +28,8 @@ pub(super) struct Settings {
     sparse_sketch_bytes_max: AtomicUsize,
     feed_bytes_max: AtomicUsize,
     feed_bytes_default: AtomicUsize,
+    /// 0 is none.
+    pub(super) quota_bytes: AtomicU64,
     encoding_limits: [AtomicI64; DEFAULTS.len()],
 }
 
@@ -39,6 +41,7 @@ impl Settings {
             sparse_sketch_bytes_max: AtomicUsize::new(SPARSE_SKETCH_BYTES_MAX),
             feed_bytes_max: AtomicUsize::new(usize::MAX),
             feed_bytes_default: AtomicUsize::new(usize::MAX),
+            quota_bytes: AtomicU64::new(0),
             encoding_limits: DEFAULTS.map(AtomicI64::new),
         }
     }
@@ -53,6 +56,7 @@ impl Clone for Settings {
             sparse_sketch_bytes_max: self.sparse_sketch_bytes_max.load(Ordering::Relaxed).into(),
             feed_bytes_max: self.feed_bytes_max.load(Ordering::Relaxed).into(),
             feed_bytes_default: self.feed_bytes_default.load(Ordering::Relaxed).into(),
+            quota_bytes: self.quota_bytes.load(Ordering::Relaxed).into(),
             encoding_limits: limits.map(|limit| limit.load(Ordering::Relaxed).into()),
         }
     }

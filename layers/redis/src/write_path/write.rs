@@ -70,6 +70,7 @@ impl Store {
         write: Write<'a>,
         options: &WriteOptions,
     ) -> Op<'a, Written> {
+        ferrokit_work::note_write();
         let engine = self.engine();
         match write {
             Write::Key(keyspace, key, operation) => match operation {

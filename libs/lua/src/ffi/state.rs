@@ -6,6 +6,7 @@ use std::ffi::c_void;
 use std::ptr::{self, NonNull};
 
 use corosensei::stack::DefaultStack;
+use ferrokit_work::{Purpose, Reservation};
 use mlua_sys::{self as sys, lua_State};
 
 use super::Stack;
@@ -24,11 +25,28 @@ const ALIGNMENT: usize = 8;
 pub(super) struct GlobalState {
     pub(super) bytes: Cell<usize>,
     pub(super) bytes_max: usize,
+    /// What the running call has reserved, beyond the bytes that it has found.
+    memory: RefCell<Reservation>,
+    bytes_before_call: Cell<usize>,
     /// Whether an allocation may fail, because Lua's own code is running.
     pub(super) may_fail: Cell<bool>,
     pub(super) fiber: FiberState,
     pub(super) meter: Meter,
     pub(super) run: RefCell<RunState>,
+}
+
+impl GlobalState {
+    /// No call pays for the libraries.
+    fn new(bytes_max: usize) -> Self {
+        Self { bytes_max, bytes_before_call: Cell::new(usize::MAX), ..Self::default() }
+    }
+
+    /// Returns false if the server has no memory for a state of so many bytes. It then stops the script.
+    #[inline]
+    fn reserve(&self, bytes: usize) -> bool {
+        let added = bytes.saturating_sub(self.bytes_before_call.get());
+        self.memory.borrow_mut().cover(Purpose::Scripts, added).is_ok()
+    }
 }
 
 /// A Lua state with the base, table, string and math libraries.
@@ -46,8 +64,7 @@ unsafe impl Send for State {}
 impl State {
     pub(crate) fn new(bytes_max: usize) -> std::io::Result<Self> {
         let machine_stack = Some(DefaultStack::new(MACHINE_STACK_BYTES)?);
-        let shared =
-            NonNull::from(Box::leak(Box::new(GlobalState { bytes_max, ..GlobalState::default() })));
+        let shared = NonNull::from(Box::leak(Box::new(GlobalState::new(bytes_max))));
         // SAFETY: `shared` is freed after the state is closed. These calls fail only for lack of
         // memory, which the allocator does not report now.
         let lua = unsafe {
@@ -74,6 +91,12 @@ impl State {
 
     pub(crate) fn bytes(&self) -> usize {
         self.shared().bytes.get()
+    }
+
+    /// Ends the reservation of a call. No client pays for an idle state.
+    pub(crate) fn release_memory(&mut self) {
+        self.shared().memory.borrow_mut().release();
+        self.shared().bytes_before_call.set(self.bytes());
     }
 
     pub(crate) fn stack(&mut self) -> Stack<'_> {
@@ -117,6 +140,9 @@ pub(super) unsafe extern "C" fn allocate(
     let layout = |bytes| Layout::from_size_align(bytes, ALIGNMENT);
     let (Ok(old), Ok(new)) = (layout(old_bytes), layout(new_bytes)) else { return ptr::null_mut() };
     if may_fail && bytes > shared.bytes_max {
+        return ptr::null_mut();
+    }
+    if new_bytes > old_bytes && !shared.reserve(bytes) && may_fail {
         return ptr::null_mut();
     }
     // SAFETY: Lua passes a block of this allocator with its size, or null with a size of zero.

@@ -28,7 +28,7 @@ fn the_top_level_folders_import_in_one_direction() {
 fn the_core_of_the_server_depends_on_no_feature() {
     let Some(workspace) = Workspace::read() else { return };
     // Its languages of scripts, and what Redis' own commands and the object stores need.
-    let allowed = "archive eviction geo http lua module primitives protocol redis redis-client service tls wasm";
+    let allowed = "archive eviction geo http lua module primitives protocol redis redis-client service tls wasm work";
     let mut features = workspace.transitive_dependencies("ferrokit-server-core");
     features.retain(|name| !workspace.crates[*name].folder.starts_with("engine"));
     features.retain(|name| allowed.split(' ').all(|it| *name != format!("ferrokit-{it}")));

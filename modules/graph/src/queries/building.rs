@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use ferrokit_cypher::graph::Host;
 use ferrokit_cypher::syntax::tree::{Clause, Statement};
-use ferrokit_module::pace;
 use ferrokit_module::store::Store;
+use ferrokit_module::{Refusal, pace, work};
 
 use super::execution::{Body, EVENT, IfAbsent, Target};
 use super::refusals::{Failure, TIMED_OUT};
@@ -33,7 +33,8 @@ pub(super) fn only_creates_indexes(statement: &Statement) -> bool {
 /// Up to `bytes_max`, as far as the engine and the limit of memory allow.
 pub(super) fn step_size(store: &Store, limits: Limits, bytes_max: usize) -> StepSize {
     let batch_bytes = store.engine().capabilities().max_batch_bytes;
-    StepSize(bytes_max.min(batch_bytes).min(limits.bytes.unwrap_or(usize::MAX)))
+    let memory_bytes = work::bytes_to_hold().min(limits.bytes.unwrap_or(usize::MAX));
+    StepSize(bytes_max.min(batch_bytes).min(memory_bytes))
 }
 
 impl Target<'_, '_> {
@@ -114,6 +115,7 @@ impl Target<'_, '_> {
 
     /// Returns the time of the write, without the wait for the key.
     fn step(&mut self, if_absent: IfAbsent, body: &mut Body<'_>) -> Result<Duration, Failure> {
+        work::begin_step().map_err(Refusal::from)?;
         let mut time = Duration::ZERO;
         self.write(if_absent, EVENT, &mut |graph| {
             body(graph)?;

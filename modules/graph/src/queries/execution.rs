@@ -62,6 +62,8 @@ pub(super) struct Target<'t, 's> {
     pub(super) waiter: &'t Waiter<'t>,
     pub(super) graphs: &'t Graphs,
     pub(super) limits: Limits,
+    /// That of the request. It also bounds the wait for another writer.
+    timeout: Option<Duration>,
 }
 
 /// What happens if the key is absent.
@@ -92,7 +94,7 @@ pub(super) async fn on_key(
 ) -> Result<(), Failure> {
     let graphs = Graphs::of(db.store())?;
     let limits = graphs.settings.limits(timeout)?;
-    on_fiber(|waiter| Ok(body(&mut Target { db, key, waiter, graphs, limits }))).await?
+    on_fiber(|waiter| Ok(body(&mut Target { db, key, waiter, graphs, limits, timeout }))).await?
 }
 
 impl Target<'_, '_> {
@@ -125,7 +127,8 @@ impl Target<'_, '_> {
         let env = self.db.store().env();
         let database = self.db.keyspace();
         let tidier = self.tidier();
-        let mut writer = self.waiter.wait(self.db.write_value::<GraphType>(self.key))?;
+        let opening = self.db.write_value::<GraphType>(self.key);
+        let mut writer = self.waiter.wait_within(env, self.timeout, opening)??;
         match if_absent {
             _ if writer.exists() => {}
             IfAbsent::Refuse => return Err(NO_GRAPH.into()),

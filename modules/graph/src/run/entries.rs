@@ -7,6 +7,7 @@ use ferrokit_cypher::graph::Host;
 use ferrokit_cypher::{Error, ErrorKind, Result};
 use ferrokit_module::env::Env;
 use ferrokit_module::types::{ValueReader, ValueWriter, VisitEntry};
+use ferrokit_module::work::{self, Turn};
 use ferrokit_module::{End, Refusal, pace};
 
 use super::{Budget, Limits, Part, Patch, Patches, Waiter};
@@ -24,7 +25,10 @@ const TURN_STEPS: usize = 16 * STEPS_PER_LOOK;
 const READ_PAGES_MAX: usize = 2048;
 /// A writer that holds more, or more than its limit of memory, goes on in a copy of the graph.
 const WRITTEN_BYTES_MAX: usize = 128 << 20;
-/// A cache may take this part of that.
+/// A query that holds more waits until few others do.
+const LARGE_BYTES: usize = 4 << 20;
+const PAGE_BYTES: usize = 4 << 10;
+/// A cache may take this part of what a writer may hold.
 const CACHE_SHARE: usize = 8;
 const ACCESSES_PER_SPILL: usize = 4096;
 /// A long value counts as several accesses.
@@ -40,6 +44,9 @@ pub(crate) struct Entries<'q, 'c> {
     waiter: &'q Waiter<'q>,
     env: &'q Env,
     budget: Budget,
+    time_max: Option<Duration>,
+    /// Present once the query is large. The inner `None` is a program without turns.
+    large_turn: Option<Option<Turn>>,
     began: Duration,
     began_millis: i64,
     turn_ends: Duration,
@@ -47,6 +54,8 @@ pub(crate) struct Entries<'q, 'c> {
     steps: usize,
     accesses: usize,
     written_bytes_max: usize,
+    read_pages_max: usize,
+    accesses_per_spill: usize,
     /// The changes, while a feed reads them.
     patches: Option<Patches>,
     /// The cause of an error of the kind `Storage`.
@@ -77,6 +86,8 @@ impl<'q, 'c> Entries<'q, 'c> {
         limits: Limits,
     ) -> Self {
         let is_described = matches!(&value, Opened::Writer(writer) if writer.is_described());
+        let held_bytes_max = work::bytes_to_hold();
+        let bytes_max = held_bytes_max.min(limits.bytes.unwrap_or(usize::MAX));
         Self {
             patches: is_described.then(|| Patches::new(value.reader().step_bytes_max())),
             began: env.clock.monotonic(),
@@ -85,11 +96,15 @@ impl<'q, 'c> Entries<'q, 'c> {
             waiter,
             env,
             budget: Budget::new(limits),
+            time_max: limits.time,
+            large_turn: None,
             turn_ends: LATCHED_TIME,
             turn_steps: 0,
             steps: 0,
             accesses: 0,
-            written_bytes_max: WRITTEN_BYTES_MAX.min(limits.bytes.unwrap_or(usize::MAX)),
+            written_bytes_max: WRITTEN_BYTES_MAX.min(bytes_max),
+            read_pages_max: READ_PAGES_MAX.min(held_bytes_max / CACHE_SHARE / PAGE_BYTES),
+            accesses_per_spill: ACCESSES_PER_SPILL.min(held_bytes_max / PAGE_BYTES),
             failure: None,
         }
     }
@@ -240,8 +255,8 @@ impl<'q, 'c> Entries<'q, 'c> {
     fn note_access(&mut self) -> Result<()> {
         self.accesses += 1;
         match &mut self.value {
-            Opened::Reader(reader) => reader.forget_pages(READ_PAGES_MAX),
-            Opened::Writer(writer) if self.accesses >= ACCESSES_PER_SPILL => {
+            Opened::Reader(reader) => reader.forget_pages(self.read_pages_max),
+            Opened::Writer(writer) if self.accesses >= self.accesses_per_spill => {
                 self.accesses = 0;
                 noted(&mut self.failure, self.waiter.wait(writer.spill(self.written_bytes_max)))?;
             }
@@ -262,6 +277,14 @@ impl<'q, 'c> Entries<'q, 'c> {
         }
         self.budget.check_time(elapsed)
     }
+
+    #[cold]
+    fn await_large_turn(&mut self) -> Result<()> {
+        self.value.reader().admit_writers();
+        let time_left = self.time_max.map(|time| time.saturating_sub(self.elapsed()));
+        self.large_turn = Some(self.waiter.wait_within(self.env, time_left, work::large_turn())?);
+        Ok(())
+    }
 }
 
 impl Host for Entries<'_, '_> {
@@ -275,6 +298,10 @@ impl Host for Entries<'_, '_> {
     }
 
     fn reserve(&mut self, bytes: usize) -> Result<()> {
+        if self.budget.held_bytes().saturating_add(bytes) > LARGE_BYTES && self.large_turn.is_none()
+        {
+            self.await_large_turn()?;
+        }
         self.budget.reserve(bytes)
     }
 

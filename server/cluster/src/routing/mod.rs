@@ -49,6 +49,10 @@ impl Router for Clustering {
         self.gate.route(&self.gate.view(), slot, Intent::Primary, now) == Route::Here
     }
 
+    fn awaits_commands(&self) -> bool {
+        self.gate.is_draining()
+    }
+
     fn counts_costs(&self, settings: &Settings) -> bool {
         settings.cluster().slot_stats_enabled.get().intersects(SlotMetrics::CPU | SlotMetrics::NET)
     }

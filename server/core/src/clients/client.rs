@@ -4,13 +4,13 @@
 //! Messages, invalidations and lines for MONITOR are appended to the client's *outbox*. The
 //! connection's task moves them to the end of the reply buffer whenever no reply is half written.
 //! The outbox is an empty vector until the first push. A client with more unsent output than its
-//! class allows is cut off.
+//! class allows is cut off, and so is one whose tenant has no memory for it.
 //!
 //! The protocol of a push is read and changed under the lock of the outbox. So no push in the old
 //! protocol follows the reply to HELLO.
 //!
 //! Lock order: `outbox`, `identity`, `user` and `waker` are leaves. No other lock is taken while one of
-//! them is held.
+//! them is held, except that of `work`.
 
 use std::sync::atomic::{
     AtomicBool, AtomicI32, AtomicU8, AtomicU16, AtomicU32, AtomicU64, AtomicUsize, Ordering,
@@ -20,6 +20,7 @@ use std::task::Waker;
 
 use bitflags::bitflags;
 use ferrokit_protocol::{Protocol, Reply};
+use ferrokit_work::{FREE_BYTES, Stop, Work};
 
 use super::address::Address;
 use super::push::{Invalidation, Push};
@@ -29,6 +30,8 @@ use crate::access::users::DEFAULT_USER;
 use crate::configuration::settings::Settings;
 use crate::configuration::settings::output_limits::Class;
 use crate::system::lock;
+
+const CUT_OFF: Stop = Stop("ERR the connection is being closed");
 
 /// How a connection is asked to end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -125,6 +128,8 @@ pub struct Client {
     /// Since when the output exceeds the soft limit of the client's class; 0 if it does not.
     pub(crate) over_soft_since: AtomicU64,
     pub(crate) sizes: BufferSizes,
+    /// What it has reserved, and its command if that is long.
+    pub work: Arc<Work>,
     pub database: AtomicU32,
     /// How many it has of each [`Kind`](super::pubsub::Kind).
     pub(crate) subscriptions: [AtomicU32; 3],
@@ -194,6 +199,7 @@ impl Client {
             stalled_since: AtomicU64::new(0),
             over_soft_since: AtomicU64::new(0),
             sizes: BufferSizes::default(),
+            work: Arc::default(),
             database: AtomicU32::new(0),
             subscriptions: Default::default(),
             queued: AtomicI32::new(-1),
@@ -333,7 +339,19 @@ impl Client {
 
     pub fn end(&self, ending: Ending) {
         self.ending.fetch_max(ending as u8, Ordering::AcqRel);
+        if ending == Ending::Cut {
+            self.work.close(CUT_OFF);
+        }
         self.wake();
+    }
+
+    /// Asks its long command to end. Returns false if it has none.
+    pub(crate) fn stop_operation(&self, stop: Stop) -> bool {
+        let has_any = self.work.stop_listed(stop);
+        if has_any {
+            self.wake();
+        }
+        has_any
     }
 
     /// Ends the wait of a blocking command. Returns false if there is none.
@@ -413,7 +431,10 @@ impl Client {
         }
         let mut outbox = lock(&self.outbox);
         let waiting = self.sizes.unsent.load(Ordering::Relaxed) + outbox.len();
-        if waiting + len > self.output_limit() {
+        // The pushes are reserved when they become replies.
+        let lacks_memory =
+            waiting + len > FREE_BYTES && outbox.len() + len > self.work.room_bytes();
+        if waiting + len > self.output_limit() || lacks_memory {
             *outbox = Vec::new();
             drop(outbox);
             return self.end_over_limit();

@@ -2,8 +2,8 @@
 //!
 //! A client that uses little memory counts with a fixed size. A *heavy* client is counted in whole
 //! pages whenever its connection has run or waits. It uses memory for partial requests, unread
-//! replies, queued commands, watches or subscriptions. At the limit the heaviest clients are
-//! disconnected first.
+//! replies, queued commands, watches or subscriptions. At the limit the heaviest clients of the
+//! heaviest tenant are disconnected first.
 //!
 //! Lock order: `heavy`, then the leaves of a client.
 
@@ -75,10 +75,21 @@ impl ClientMemory {
         self.evicted.load(Ordering::Relaxed)
     }
 
+    /// The heavy clients in the order of their eviction. Each is the heaviest of the tenant whose
+    /// clients then hold most, so that many small ones do not cost another tenant its one.
     fn heaviest_first(&self) -> Vec<Arc<Client>> {
-        let mut clients: Vec<Arc<Client>> = lock(&self.heavy).values().cloned().collect();
-        clients.sort_by_key(|it| Reverse(it.sizes.counted.load(Ordering::Relaxed)));
-        clients
+        let weighed = |it: &Arc<Client>| (it.sizes.counted.load(Ordering::Relaxed), Arc::clone(it));
+        let mut clients = Vec::from_iter(lock(&self.heavy).values().map(weighed));
+        clients.sort_by_key(|(bytes, _)| *bytes);
+        let mut of_tenants = HashMap::new();
+        for (bytes, client) in &mut clients {
+            let tenant = client.work.share().map(|share| Arc::as_ptr(&share));
+            let with_lighter_ones = of_tenants.entry(tenant).or_insert(0);
+            *with_lighter_ones += *bytes;
+            *bytes = *with_lighter_ones;
+        }
+        clients.sort_by_key(|(bytes, _)| Reverse(*bytes));
+        clients.into_iter().map(|(_, client)| client).collect()
     }
 }
 

@@ -220,6 +220,20 @@ fn queue(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
+/// Answers a request whose bytes were dropped.
+pub(crate) fn refuse_unread(
+    services: &Arc<Services>,
+    session: &mut Session,
+    reply: &mut Reply,
+    refusal: Refusal,
+) {
+    let mark = reply.mark();
+    reject(services, session, reply, None, refusal.into());
+    if !session.wants_reply() {
+        reply.rewind(mark);
+    }
+}
+
 /// Answers a request that does not run. After MULTI that makes the transaction fail.
 #[cold]
 fn reject(

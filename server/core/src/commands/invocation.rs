@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use ferrokit_module::{Flags, Running};
 use ferrokit_protocol::Reply;
 use ferrokit_redis::Refusal;
+use ferrokit_work as work;
 
 use super::admission::{self, Admitted, Rejection};
 use super::context::{Context, Origin, Request};
@@ -13,6 +14,7 @@ use super::effects::Effect;
 use super::entry::{CommandEntry, Handler};
 use super::seams::READ_ONLY;
 use super::session::Modes;
+use super::supervision::{self, Supervised};
 use super::{
     large_commands, metering, module_call, redaction, relaying, slot_metering, tracked_reads,
 };
@@ -37,26 +39,36 @@ pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
         Box::pin(relaying::catch_up(cx)).await;
     }
     let began = metering::begin(cx);
+    let had_room = !cx.reply.has_overflowed();
+    let was_stoppable = work::replace_stoppable(entry.is_stoppable());
+    let supervised = Supervised::of(cx);
     let mut outcome = match entry.handler(admitted) {
-        handler if cx.session.rules.current.is_some() => start_under_rules(cx, handler).await,
+        handler if supervised.has_rules => supervised.run(start_under_rules(cx, handler)).await,
         Handler::Immediate(handler) => handler(cx),
-        Handler::Async(handler) => handler.start(cx).await,
-        Handler::Module(handler) => Box::pin(module_call::run(cx, &**handler)).await,
+        Handler::Async(handler) => supervised.run(handler.start(cx)).await,
+        Handler::Module(handler) => {
+            supervised.run(Box::pin(module_call::run(cx, &**handler))).await
+        }
         Handler::Container => Err(Refusal::wrong_arity(entry.name)),
     };
-    if cx.scratch.is_run_declined {
+    let has_written_nothing = work::replace_stoppable(was_stoppable);
+    let has_failed = outcome.is_err() || cx.reply.has_overflowed();
+    // The reads of a run that overflows run again, fewer at a time.
+    let runs_again = cx.reply.has_overflowed()
+        && matches!(cx.origin, Origin::Run(2..))
+        && entry.flags.contains(Flags::READONLY);
+    if has_failed && has_written_nothing && had_room && !runs_again {
+        supervision::blame_stop(cx, mark, &mut outcome);
+    }
+    if !cx.origin.is_in_transaction() {
+        cx.session.client.work.end_operation();
+    }
+    if cx.scratch.is_run_declined || runs_again {
         return;
     }
-    if cx.reply.has_overflowed() {
-        match cx.origin {
-            // The requests run again, fewer at a time.
-            Origin::Run(2..) if entry.flags.contains(Flags::READONLY) => return,
-            Origin::Script(_) => {
-                cx.reply.recover(mark);
-                outcome = Err(Refusal::text("ERR the reply is too large for a script"));
-            }
-            _ => {}
-        }
+    if cx.reply.has_overflowed() && cx.origin.is_script() {
+        cx.reply.recover(mark);
+        outcome = Err(Refusal::text("ERR the reply is too large for a script"));
     }
     metering::end(cx, began, &outcome);
     large_commands::note(cx, mark);

@@ -15,6 +15,7 @@
 //! | `dispatch`, `run`, `sharing` | how the workers hand over requests |
 //! | `context`, `services`, `scratch`, `replying` | what a handler gets, and how it writes maps |
 //! | `session`, `transacting`, `blocked` | what a client keeps between commands |
+//! | `supervision` | lists a long command, and ends it early |
 //! | `metering`, `effects`, `tracked_reads` | what a command leaves in statistics, logs and tracking |
 //! | `permission`, `redaction` | whether a user may run a request; what logs may show of it |
 //! | [`seams`], [`per_client`] | where features plug in; what they keep for a client |
@@ -55,6 +56,7 @@ mod sharing;
 mod slot_metering;
 #[cfg(feature = "opentelemetry")]
 mod spans;
+mod supervision;
 pub(crate) mod suspension;
 pub mod tenancy;
 mod tracked_reads;
@@ -65,6 +67,7 @@ pub mod write_stops;
 pub use admission::{is_paused, is_undecided};
 pub(crate) use builtin::InfoFields;
 pub use dispatch::Caller;
+pub(crate) use dispatch::refuse_unread;
 pub(crate) use registry::{Lookup, NotFound};
 pub(crate) use run::Run;
 pub use scratch::Scratch;

@@ -20,7 +20,10 @@ fn apply(services: &Services, subsystem: Subsystem) -> Result<(), Problem> {
         Subsystem::Tls => services.listening.tls.load(settings)?,
         Subsystem::Password => services.access.users.apply_required_password(),
         Subsystem::MaxClients => clients.table.set_limit(possible_clients(settings)?),
-        Subsystem::ClientLimit => clients.table.keep_memory_limit(services.instance.uptime()),
+        Subsystem::ClientLimit => {
+            services.apply_request_memory();
+            clients.table.keep_memory_limit(services.instance.uptime());
+        }
         Subsystem::TrackingLimit => clients.tracking.keep_bounds(),
         Subsystem::KeyEvents => services.refresh_interest(),
         // The opening of the engine applies these.

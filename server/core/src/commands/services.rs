@@ -8,6 +8,7 @@ use ferrokit_engine::{Error, Result};
 use ferrokit_module::Module;
 use ferrokit_redis::Store;
 use ferrokit_storage::Host;
+use ferrokit_work::{Share, Urgency};
 
 use super::builtin;
 use super::registry::Registry;
@@ -30,6 +31,9 @@ use crate::system::Instance;
 use crate::system::pool::Pool;
 use crate::tenants::Catalog;
 
+/// So many large queries of a tenant run at once, for each worker.
+const LARGE_TURNS_PER_WORKER: usize = 2;
+
 /// What the commands of one [tenant](super::tenancy) act on: the state of each room that comes before
 /// them. No room can reach another one through it.
 pub struct Services {
@@ -39,6 +43,8 @@ pub struct Services {
     pub clients: Clients,
     pub persistence: Persistence,
     pub scripts: Scripts,
+    /// What its clients have reserved of `request-max-memory`.
+    pub memory: Arc<Share>,
     pub(crate) idle_links: crate::network::outbound::IdleLinks,
     /// `None` for the default tenant.
     pub tenancy: Option<Tenancy>,
@@ -49,6 +55,8 @@ pub struct Services {
 pub struct Shared {
     pub host: Host,
     pub pool: Arc<Pool>,
+    pub request_memory: Arc<ferrokit_work::Pool>,
+    pub urgencies: Arc<Urgencies>,
     pub instance: Arc<Instance>,
     pub limits: Limits,
     pub(super) logs: Logs,
@@ -66,6 +74,13 @@ pub struct Shared {
     pub new_rules: Option<NewRules>,
     pub rules_version: Arc<RulesVersion>,
     pub replica_set: Option<Arc<dyn ReplicaSet>>,
+}
+
+/// What the [long commands](super::supervision) of all tenants must not hold up.
+#[derive(Default)]
+pub struct Urgencies {
+    pub shutdown: Urgency,
+    pub change_of_role: Urgency,
 }
 
 impl Deref for Services {
@@ -101,6 +116,8 @@ impl Services {
         let statistics = Arc::new(Statistics::new(workers, registry.entries().len()));
         let shared = Shared {
             pool: Arc::new(Pool::new(&host.env, workers)),
+            request_memory: ferrokit_work::Pool::new(LARGE_TURNS_PER_WORKER * workers),
+            urgencies: Arc::default(),
             instance: Arc::new(Instance::new(&host.env)),
             limits: config.limits,
             logs: config.logs.clone(),
@@ -122,7 +139,9 @@ impl Services {
         };
         let persistence =
             Persistence::new(&shared.host, &shared.pool, config, Arc::clone(&statistics))?;
-        Ok(Self::of_tenant(shared, settings, statistics, persistence, None))
+        let services = Self::of_tenant(shared, settings, statistics, persistence, None);
+        services.apply_request_memory();
+        Ok(services)
     }
 
     /// The same for a tool that listens nowhere.
@@ -152,6 +171,7 @@ impl Services {
         let services = Arc::new(Self {
             clients: Clients { pause, ..Clients::new(workers, &settings, &shared.limits) },
             scripts: Scripts::new(workers + appliers),
+            memory: shared.request_memory.new_share(),
             idle_links: Default::default(),
             shared,
             settings,
@@ -170,6 +190,7 @@ impl Services {
 
     /// Hands over and saves what an orderly end asks for. Returns whether the server may end.
     pub async fn prepare_shutdown(&self, flags: ShutdownFlags) -> bool {
+        let _urge = self.urgencies.shutdown.urge();
         if let Some(router) = &self.router
             && !router.hand_over(flags).await
         {
@@ -221,6 +242,11 @@ impl Services {
         if let Some(replica_set) = self.replica_set.as_ref().filter(|_| self.tenancy.is_none()) {
             replica_set.note_libraries(libraries);
         }
+    }
+
+    pub(super) fn apply_request_memory(&self) {
+        let bytes = self.server().settings.request_max_memory.get();
+        self.request_memory.set_limit(usize::try_from(bytes).unwrap_or(usize::MAX));
     }
 
     /// Tells the store which events are wanted. It is called whenever that has changed.

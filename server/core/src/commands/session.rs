@@ -47,14 +47,10 @@ bitflags! {
         const TRACKING = 1 << 2;
         /// CLIENT CACHING was given.
         const CACHING = 1 << 3;
-        /// The shutdown has cut off a script, so its transaction must not commit.
-        const ABANDONED = 1 << 4;
         /// The commands have run on a primary. Neither users nor the server's state restrict them.
-        const APPLIES = 1 << 5;
-        /// A script has exceeded its tenant's quota, so its transaction must not commit.
-        const OVERTIME = 1 << 6;
+        const APPLIES = 1 << 4;
         /// Requests count for the statistics of their slots, or for HOTKEYS.
-        const SLOT_METERING = 1 << 7;
+        const SLOT_METERING = 1 << 5;
     }
 }
 

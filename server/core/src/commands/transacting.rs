@@ -3,6 +3,7 @@
 use ferrokit_module::{Flags, Outcome};
 use ferrokit_protocol::{Command, OwnedCommand};
 use ferrokit_redis::{Refusal, WatchList};
+use ferrokit_work::{Purpose, Reservation};
 
 /// The most bytes of queued requests, since they use the server's memory.
 const QUEUE_BYTES_MAX: usize = 1 << 30;
@@ -38,6 +39,7 @@ pub struct Queue {
     /// Each request with the number of its command.
     pub requests: Vec<(u16, OwnedCommand)>,
     bytes: usize,
+    memory: Reservation,
     /// The flags of all queued commands.
     pub flags: Flags,
     /// One of them lacks the flag `STALE`.
@@ -57,6 +59,10 @@ impl Queue {
             return Err(Refusal::text(
                 "ERR the transaction is too large: its commands are over 1 GiB",
             ));
+        }
+        if let Err(stop) = self.memory.try_cover(Purpose::Transactions, self.bytes) {
+            *self = Self { is_spoiled: true, ..Self::default() };
+            return Err(stop.into());
         }
         self.requests.push((number, request));
         self.flags |= flags;

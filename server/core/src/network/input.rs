@@ -4,6 +4,8 @@ use crate::clients::client::STANDARD_BUFFER_BYTES;
 
 /// The least room for a read.
 const READ_BYTES_MIN: usize = 16 << 10;
+/// A larger buffer does not outlast its request.
+const KEPT_BYTES_MAX: usize = 1 << 20;
 
 /// A buffer that is read into at its end and parsed from its start.
 ///
@@ -76,6 +78,14 @@ impl Input {
             self.bytes.extend_from_slice(&rest);
         }
         self.start = 0;
+    }
+
+    /// Frees what a long request has left, although the connection stays busy.
+    pub(crate) fn shrink_if_huge(&mut self) {
+        if self.bytes.capacity() > KEPT_BYTES_MAX && self.unread().len() <= STANDARD_BUFFER_BYTES {
+            self.bytes = self.unread().to_vec();
+            self.start = 0;
+        }
     }
 
     /// Frees memory beyond the initial size. The buffer must be empty.

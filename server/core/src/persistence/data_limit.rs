@@ -201,6 +201,9 @@ impl Persistence {
         self.data_limit.counts_usage.store(counts_usage, Ordering::Relaxed);
         self.limit_resident_pages(stats.get("memory_limit_bytes"), counts_usage);
         self.limit_feeds();
+        if self.data_limit.is_quota {
+            self.store().set_quota_bytes(self.settings.maxmemory.get());
+        }
         let can_be_full = self.engine().as_inventory().and_then(Inventory::room_bytes).is_some();
         let evicts_when_full = can_be_full && policy != EvictionPolicy::NoEviction;
         self.data_limit.evicts_when_full.store(evicts_when_full, Ordering::Relaxed);

@@ -23,7 +23,7 @@ pub use libraries::{
     Existing, LIBRARIES_BYTES_MAX, Libraries, Library, LibraryChange, Loader, log, reload,
 };
 pub(crate) use outbox::Outbox;
-pub(crate) use watchdog::{Kind, OVERTIME, SHUTDOWN, Watchdog};
+pub(crate) use watchdog::{Kind, OVERTIME, Watchdog};
 
 /// What all workers share about scripts.
 pub struct Scripts {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ferrokit_lua::{Interpreter, Options};
 use ferrokit_redis::Result;
+use ferrokit_work::bytes_to_hold;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::refusal;
@@ -18,6 +19,8 @@ use crate::system::lock;
 const INTERPRETERS_MAX: usize = 8;
 /// A larger interpreter is not reused. This also bounds the compiled scripts that it keeps.
 const KEPT_BYTES_MAX: usize = 64 << 20;
+/// A smaller one is reused however little memory the server has.
+const ALWAYS_KEPT_BYTES: usize = 1 << 20;
 /// The memory of an interpreter, unless it runs the scripts of a named tenant.
 const LUA_BYTES_MAX: usize = 1 << 30;
 
@@ -129,11 +132,14 @@ pub(crate) struct Lease<'p> {
 }
 
 impl Lease<'_> {
-    pub(crate) fn give_back(self) {
+    pub(crate) fn give_back(mut self) {
+        self.interpreter.release_memory();
         let mut idle = lock(&self.pool.idle);
         let is_current = self.bytes_max == self.pool.lua_bytes_max.load(Ordering::Relaxed);
-        // Garbage counts against the limit of the next script.
-        let is_small = self.interpreter.memory_bytes() <= KEPT_BYTES_MAX.min(self.bytes_max / 4);
+        // Garbage counts against the limit of the next script, and no client pays for it.
+        let bytes = self.interpreter.memory_bytes();
+        let is_small = bytes <= KEPT_BYTES_MAX.min(self.bytes_max / 4)
+            && (bytes <= ALWAYS_KEPT_BYTES || bytes <= bytes_to_hold() / INTERPRETERS_MAX);
         if is_current && is_small {
             idle.push(self.interpreter);
         } else {

@@ -12,6 +12,7 @@ use ferrokit_engine::Clock;
 use ferrokit_lua::Stop;
 use ferrokit_protocol::{Command, OwnedCommand};
 use ferrokit_redis::{Refusal, Result};
+use ferrokit_work as work;
 
 use crate::configuration::settings::Settings;
 use crate::system::lock;
@@ -21,10 +22,9 @@ const SLICE: Duration = Duration::from_millis(1);
 /// Only a few, because a script may spend any time in libraries between its commands.
 const UNCHECKED_COMMANDS_MAX: u8 = 3;
 const KILLED: Stop = Stop("Script killed by user with SCRIPT KILL...");
-/// Ends a busy script when the server stops. Its writes must be discarded.
-pub(crate) const SHUTDOWN: Stop = Stop("the server is shutting down");
-/// Ends a script at its tenant's quota. Its writes must be discarded too.
-pub(crate) const OVERTIME: Stop = Stop("the script has exceeded MAXSCRIPTTIME");
+/// Ends a script at its tenant's quota.
+pub(crate) const OVERTIME: work::Stop =
+    work::Stop("ERR the script has exceeded MAXSCRIPTTIME; nothing was written");
 
 /// How a script was started, which decides the command that kills it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +57,6 @@ pub(crate) struct RunningScript {
     pub since: Duration,
     fate: OnceLock<Fate>,
     is_busy: AtomicBool,
-    is_overdue: AtomicBool,
 }
 
 impl RunningScript {
@@ -72,7 +71,6 @@ pub struct RunningScripts {
     scripts: Mutex<Vec<Arc<RunningScript>>>,
     /// Changed under the lock, and read without it by every command.
     has_busy: AtomicBool,
-    is_shutting_down: AtomicBool,
     /// 0 is no limit.
     time_limit_ms: AtomicU64,
 }
@@ -123,19 +121,8 @@ impl RunningScripts {
         self.time_limit_ms.store(limit_ms, Ordering::Relaxed);
     }
 
-    /// Ends the scripts that began before a time, as the limit does. Returns whether there are any.
-    pub fn end_begun_before(&self, time: Duration) -> bool {
-        let mut has_any = false;
-        for script in lock(&self.scripts).iter().filter(|script| script.since < time) {
-            script.is_overdue.store(true, Ordering::Relaxed);
-            has_any = true;
-        }
-        has_any
-    }
-
-    /// Ends the scripts that are busy, now or later.
-    pub fn shut_down(&self) {
-        self.is_shutting_down.store(true, Ordering::Relaxed);
+    pub(crate) fn time_limit_ms(&self) -> u64 {
+        self.time_limit_ms.load(Ordering::Relaxed)
     }
 }
 
@@ -208,16 +195,17 @@ impl<'s> Watchdog<'s> {
     /// Gives way if the slice is over.
     pub(crate) async fn check(&mut self) -> Result<(), Stop> {
         self.unchecked_commands = 0;
+        check_work()?;
         let now = self.clock.monotonic();
         let resumed_at = *self.resumed_at.get_or_insert(now);
         if now < resumed_at + SLICE {
             return Ok(());
         }
         let script = self.register(resumed_at);
-        let limit = Duration::from_millis(self.all.time_limit_ms.load(Ordering::Relaxed));
-        let is_over_limit = !limit.is_zero() && now.saturating_sub(script.since) >= limit;
-        if is_over_limit || script.is_overdue.load(Ordering::Relaxed) {
-            return Err(OVERTIME);
+        let limit = Duration::from_millis(self.all.time_limit_ms());
+        if !limit.is_zero() && now.saturating_sub(script.since) >= limit {
+            work::stop(OVERTIME);
+            return Err(Stop(OVERTIME.0));
         }
         let threshold_ms = self.settings.busy_reply_threshold.get_unsigned();
         if threshold_ms > 0
@@ -231,9 +219,7 @@ impl<'s> Watchdog<'s> {
         }
         crate::system::rounds::next_round().await;
         self.resumed_at = Some(self.clock.monotonic());
-        if script.is_busy() && self.all.is_shutting_down.load(Ordering::Relaxed) {
-            return Err(SHUTDOWN);
-        }
+        check_work()?;
         if script.fate.get() == Some(&Fate::Killed) { Err(KILLED) } else { Ok(()) }
     }
 
@@ -247,12 +233,17 @@ impl<'s> Watchdog<'s> {
                 since,
                 fate,
                 is_busy: false.into(),
-                is_overdue: false.into(),
             });
             lock(&self.all.scripts).push(Arc::clone(&script));
             script
         }))
     }
+}
+
+/// Unlike SCRIPT KILL, this also ends a script that has written. Its commit then fails.
+#[inline]
+fn check_work() -> Result<(), Stop> {
+    work::check().map_err(|stop| Stop(stop.0))
 }
 
 impl Drop for Watchdog<'_> {

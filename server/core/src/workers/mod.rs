@@ -240,7 +240,7 @@ async fn serve(worker: Rc<Worker>, arrivals: Arrivals, stop: Arc<Notify>) {
         }
     }
     accepting.iter().chain(&inner).for_each(JoinHandle::abort);
-    worker.services.scripts.running.shut_down();
+    let _urge = worker.services.urgencies.shutdown.urge();
     let grace = Duration::from_secs(worker.services.settings.shutdown_timeout.get_unsigned());
     worker.services.clients.table.for_each_of(worker.index, |client| client.end(Ending::Finish));
     // Any connection may still move here, so the worker waits for all of them.

@@ -6,6 +6,7 @@
 use std::cell::RefCell;
 
 use ferrokit_protocol::{Arguments, Lookahead, Reply};
+use ferrokit_work::Reservation;
 
 use crate::clients::client::STANDARD_BUFFER_BYTES;
 use crate::commands::{Run, Scratch};
@@ -20,6 +21,8 @@ const KEPT_ENTRIES: usize = 1024;
 #[derive(Default)]
 pub(crate) struct Workspace {
     pub input: Input,
+    /// For the requests that are read while an earlier one waits.
+    pub(crate) read_ahead: Reservation,
     pub arguments: Arguments,
     pub reply: Reply,
     pub(crate) lookahead: Lookahead,

@@ -19,6 +19,7 @@ pub(super) async fn stop_writes(services: &ReplicationServices) {
     if let Some(region) = services.state.hooks.region() {
         region.close();
     }
+    let _urge = services.urgencies.change_of_role.urge();
     let _no_import = services.awake_tenants.importing.lock().await;
     let _transition = services.awake_tenants.transition.lock().await;
     // The tenants come first, because the server's store stops the clock of the engine.
@@ -48,6 +49,7 @@ pub(super) async fn promote(services: &ReplicationServices) -> Result<()> {
     if !store.is_replica() {
         return Ok(());
     }
+    let _urge = services.urgencies.change_of_role.urge();
     let _transition = services.awake_tenants.transition.lock().await;
     let role = &services.state.role;
     if role.is_loading() {

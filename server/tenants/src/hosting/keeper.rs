@@ -114,7 +114,6 @@ impl Keeper<'_> {
                 *jobs = self.start(std::mem::take(waiting_jobs));
             }
             if tenant.is_dropped() {
-                self.services.scripts.running.set_time_limit_ms(1);
                 self.services.clients.table.all().iter().for_each(|client| client.end(Ending::Cut));
             }
             if tenant.is_held() {

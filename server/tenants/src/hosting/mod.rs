@@ -20,14 +20,12 @@ use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::system::pool::{Lane, Stop, retry};
 use ferrokit_server_core::system::rounds::next_round;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 /// Apart from the relays, because a login waits for it.
 pub(crate) const LANE: Lane = Lane::new("ferrokit-tenants", 1);
 /// The pause between two looks at what rings no bell.
 const RETRY_TIME: Duration = Duration::from_secs(1);
-/// For so long the scripts of tenants may hold up the applier, or a change of the role.
-const STALL_TIME_MAX: Duration = Duration::from_secs(5);
 
 struct Hosting {
     server: Arc<Services>,
@@ -73,7 +71,6 @@ async fn answer_calls(hosting: &Rc<Hosting>, stop: &Stop) {
     let Some(mut calls) = server.awake_tenants.take_calls() else { return };
     let mut chores = JoinSet::new();
     chores.spawn_local(count_data(Arc::clone(server)));
-    chores.spawn_local(end_stalling_scripts(Arc::clone(server)));
     chores.spawn_local(removing::clear_dropped(Rc::clone(hosting)));
     chores.spawn_local(removing::erase_cleared(Rc::clone(hosting)));
     chores.spawn_local(saving::save_sleepers_for_ever(Rc::clone(hosting)));
@@ -84,8 +81,8 @@ async fn answer_calls(hosting: &Rc<Hosting>, stop: &Stop) {
     }
     drop(calls);
     hosting.is_stopping.set(true);
+    let _urge = server.urgencies.shutdown.urge();
     for services in server.awake_tenants.all() {
-        services.scripts.running.shut_down();
         services.tenant().into_iter().for_each(|tenant| tenant.bell.notify_one());
     }
     // The workers give their clients as long. Each keeper then stores its counters.
@@ -105,23 +102,5 @@ async fn count_data(server: Arc<Services>) {
     let consequence = "the data of the tenants cannot be counted";
     while !retry(&server.host.env, consequence, async || inventory.count().await).await {
         next_round().await;
-    }
-}
-
-/// While the holder of `transition` waits for the keys of a script, no tenant can be woken, and the
-/// operator cannot lower that script's quota.
-async fn end_stalling_scripts(server: Arc<Services>) {
-    loop {
-        sleep(RETRY_TIME).await;
-        let began = server.monotonic();
-        if timeout(STALL_TIME_MAX, server.awake_tenants.transition.lock()).await.is_ok() {
-            continue;
-        }
-        for services in server.awake_tenants.all() {
-            if services.scripts.running.end_begun_before(began) {
-                let tenant = services.tenant().map(|tenant| &*tenant.name);
-                tracing::warn!(tenant, "a long script is ended, because replication is held up");
-            }
-        }
     }
 }

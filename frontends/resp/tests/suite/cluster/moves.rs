@@ -6,6 +6,7 @@ use ferrokit_conformance::Rng;
 use ferrokit_testing::{effort, seed};
 
 use super::*;
+use crate::long_commands::start;
 use crate::support::TestServer;
 
 const FILLERS: &[&str] = &[
@@ -45,6 +46,18 @@ fn random_write(rng: &mut Rng) -> String {
         }
         _ => format!("SADD {{b}}copy new{number}"),
     }
+}
+
+#[test]
+fn a_move_ends_a_long_write() {
+    let [low, high] = cluster(STEADY);
+    low.order("CONFIG SET busy-reply-threshold 0");
+    let mut client = low.client();
+    let script = "redis.call('set', KEYS[1], 1) while true do end";
+    start(&mut client, &mut low.client(), &["EVAL", script, "1", LOW.0]);
+    low.give("3000 3999", &high);
+    assert_error(client.read_value(), "TRYAGAIN");
+    assert_eq!(high.ask("EXISTS {b}"), Value::Integer(0));
 }
 
 #[test]

@@ -5,7 +5,25 @@ use ferrokit_storage::sim::CrashMode;
 use super::load::{Background, Dice, write};
 use super::proxy::Proxy;
 use super::{HYBRIDLOG, LSM, Node, expect_error};
+use crate::long_commands::start;
 use crate::support::{Value, request};
+
+#[test]
+fn a_failover_ends_a_long_write() {
+    let primary = Node::on(HYBRIDLOG);
+    let replica = Node::replica_of(primary.port(), HYBRIDLOG);
+    let [mut client, mut operator] = [(); 2].map(|()| primary.client());
+    operator.ask("CONFIG SET busy-reply-threshold 0");
+    start(
+        &mut client,
+        &mut operator,
+        &["EVAL", "redis.call('set', 'k', 1) while true do end", "0"],
+    );
+    primary.wait_until("the replica", || operator.ask("FAILOVER") == Value::Text("OK".into()));
+    expect_error(client.read_value(), "TRYAGAIN");
+    replica.wait_for("role", "master");
+    assert_eq!(replica.ask("EXISTS k"), Value::Integer(0));
+}
 
 #[test]
 fn failover_exchanges_the_roles_without_a_loss_or_a_full_sync() {

@@ -280,7 +280,9 @@ fn an_endless_script_of_a_tenant_does_not_stop_a_replica() {
     shop.send(&request(&["EVAL_RO", "redis.call('get', 'k') while true do end", "1", "k"]));
     until("it runs", || matches!(other.ask("PING"), Value::Error(_)));
     run(&mut primary.login("shop"), "SET k 1");
-    assert!(matches!(shop.read_value(), Value::Error(text) if text.contains("MAXSCRIPTTIME")));
+    assert!(
+        matches!(shop.read_value(), Value::Error(text) if text.contains("held up replication"))
+    );
     primary.await_replica();
     assert_eq!(shop.ask("GET k").text(), "1");
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::*;
+use crate::long_commands::{running, start};
 
 fn set(client: &mut Client, number: usize) -> Value {
     client.ask(&format!("SET key:{number} {}", "v".repeat(1000)))
@@ -122,4 +123,70 @@ fn the_memory_of_a_script_is_limited() {
     assert_error(shop.ask(script), "memory");
     shop.check("EVAL return(1) 0", ":1\r\n");
     operator.check(script, ":2000000\r\n");
+}
+
+#[test]
+fn one_command_cannot_store_many_times_the_quota() {
+    let server = TestServer::on("hybridlog:{}");
+    let mut shop = add_tenant(&mut server.client(), "shop", "MAXBYTES 1mb");
+    let value = "v".repeat(3 << 20);
+    let sets = "for i = 1, 300 do redis.call('set', i, string.rep('x', 10000)) end";
+    let pushes = "for i = 1, 3000 do redis.call('rpush', 'k', string.rep('x', 2000)) end";
+    let writes: [&[&str]; 7] = [
+        &["SET", "k", &value],
+        &["APPEND", "k", &value],
+        &["MSET", "k", &value, "l", "1"],
+        &["HSET", "k", "field", &value],
+        &["SETBIT", "k", "4000000000", "1"],
+        &["EVAL", sets, "0"],
+        &["EVAL", pushes, "0"],
+    ];
+    for words in writes {
+        assert_error(ask(&mut shop, words), "twice 'maxmemory'");
+        shop.check("DBSIZE", ":0\r\n");
+    }
+    assert_eq!(ask(&mut shop, &["SET", "k", &value[..3 << 19]]).text(), "OK");
+}
+
+#[test]
+fn a_greedy_tenant_leaves_memory_to_the_others() {
+    let server = TestServer::on("memory:");
+    let mut operator = server.client();
+    operator.check("CONFIG SET request-max-memory 16mb", OK);
+    let mut quiet = add_tenant(&mut operator, "quiet", "");
+    add_tenant(&mut operator, "greedy", "");
+    let value = "v".repeat(10_000);
+    let mut hoarders = Vec::new();
+    loop {
+        let mut client = client_of(&mut operator, "greedy");
+        client.ask("MULTI");
+        let mut is_queued = |_| matches!(ask(&mut client, &["SET", "k", &value]), Value::Text(_));
+        if !(0..50).all(&mut is_queued) {
+            break;
+        }
+        hoarders.push(client);
+    }
+    assert!((15..22).contains(&hoarders.len()), "{}", hoarders.len());
+    assert_eq!(ask(&mut quiet, &["SET", "k", &value.repeat(50)]).text(), "OK");
+    assert_eq!(info_field(&mut quiet, "mem_own_requests_refusals"), "0");
+
+    // The quiet client is now the heaviest, but its tenant is not.
+    quiet.ask("MULTI");
+    (0..80).for_each(|_| _ = ask(&mut quiet, &["SET", "k", &value]));
+    operator.check("CONFIG SET maxmemory-clients 4mb", OK);
+    assert_eq!(quiet.ask("EXEC").array().len(), 80);
+}
+
+#[test]
+fn a_tenant_ends_only_its_own_commands_and_a_drop_ends_all() {
+    let server = TestServer::on("memory:");
+    let mut operator = server.client();
+    let mut shop = add_tenant(&mut operator, "shop", "");
+    let mut other = add_tenant(&mut operator, "other", "");
+    let id = start(&mut shop, &mut operator, &["EVAL", "while true do end", "0"]);
+    assert_eq!(running(&mut operator, "tenant")[0].text(), "shop");
+    other.check("OPERATION LIST", "*0\r\n");
+    other.check(&format!("OPERATION KILL {id}"), ":0\r\n");
+    operator.check("TENANT DROP shop", OK);
+    until("it has ended", || running(&mut operator, "id").is_empty());
 }

@@ -8,12 +8,14 @@ use std::ops::Range;
 
 use ferrokit_engine::{Edit, Offset, Parts, Span, Update};
 use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_work::{Purpose, Reservation};
 use smallvec::SmallVec;
 
 use crate::algorithms::bits::span_between;
 use crate::db::Db;
 use crate::layout::paged_strings::StringHead;
 use crate::layout::value::{EDITED, ESCAPED, FIRST_MARK};
+use crate::store::LARGE_WRITE_BYTES;
 
 /// A longer string gets no mark when it is edited. That would move all its bytes, and its encoding
 /// is `raw` anyway.
@@ -21,6 +23,8 @@ const MARKED_BYTES_MAX: usize = 1024;
 /// A search reads so many bytes at first, and this many times as much in each further attempt.
 const FIRST_SEARCHED_BYTES: usize = 1024;
 const SEARCH_GROWTH: usize = 8;
+/// An engine that lengthens a value much may make so many copies of the result.
+const COPIES_OF_GROWN: usize = 3;
 
 /// The requested parts of a string. An absent key has those of an empty string.
 #[derive(Clone, Copy)]
@@ -162,20 +166,35 @@ pub(crate) async fn write_string_parts<T: Send>(
     spans: &[Span],
     mut write: impl FnMut(StringParts<'_>, &mut StringEdit<'_>) -> Result<T> + Send,
 ) -> Result<T> {
-    let mut answer = Err(Refusal::NOT_LOOKED_AT);
-    let mut change = |stored: Option<Parts<'_>>, edit: &mut Edit| {
-        answer = StringParts::of(stored).and_then(|string| {
-            let mark = string.mark;
-            let marks = string.len() <= MARKED_BYTES_MAX;
-            write(string, &mut StringEdit { edit, mark, marks })
-        });
-        if answer.is_err() || edit.splices().as_bytes().is_empty() {
-            return Update::Keep;
-        }
-        Update::Put { expire_at: stored.and_then(|parts| parts.expire_at) }
-    };
-    db.edit(key, &stored_spans(spans), &mut change).await?;
-    answer
+    let mut memory = Reservation::default();
+    let mut admitted_len = 0;
+    loop {
+        let mut answer = Err(Refusal::NOT_LOOKED_AT);
+        let mut unadmitted = None;
+        let mut change = |stored: Option<Parts<'_>>, edit: &mut Edit| {
+            answer = StringParts::of(stored).and_then(|string| {
+                let mark = string.mark;
+                let marks = string.len() <= MARKED_BYTES_MAX;
+                write(string, &mut StringEdit { edit, mark, marks })
+            });
+            if answer.is_err() || edit.splices().as_bytes().is_empty() {
+                return Update::Keep;
+            }
+            let len = stored.map_or(0, |parts| parts.value_len());
+            let new_len = edit.splices().effect(len).len;
+            unadmitted =
+                (new_len > LARGE_WRITE_BYTES + len.max(admitted_len)).then_some(len..new_len);
+            if unadmitted.is_some() {
+                return Update::Keep;
+            }
+            Update::Put { expire_at: stored.and_then(|parts| parts.expire_at) }
+        };
+        db.edit(key, &stored_spans(spans), &mut change).await?;
+        let Some(growth) = unadmitted else { return answer };
+        db.store().admit_write(growth.len())?;
+        memory.try_cover(Purpose::Values, COPIES_OF_GROWN * growth.end)?;
+        admitted_len = growth.end;
+    }
 }
 
 /// The bytes that GETRANGE returns of a string of this length.

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, Weak};
 use ferrokit_engine::{Entry, KeyspaceId, ReadOptions};
 use ferrokit_primitives::lock;
 use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_work::{Purpose, Reservation};
 
 use crate::layout::header::CollectionId;
 use crate::layout::keyspaces::PAGES;
@@ -36,16 +37,28 @@ pub(crate) struct Snapshot {
     saved: Mutex<Option<SavedPages>>,
 }
 
-#[derive(Default)]
 struct SavedPages {
     pages: HashMap<PageKey, Arc<[u8]>>,
     bytes: usize,
+    /// It belongs to the reader, although the writers fill it.
+    memory: Reservation,
+}
+
+impl SavedPages {
+    /// Returns false if the reader may hold no more.
+    fn try_add(&mut self, key: &PageKey, page: &Arc<[u8]>) -> bool {
+        self.bytes += BYTES_PER_PAGE + page.len();
+        self.pages.insert(key.clone(), Arc::clone(page));
+        self.bytes <= SAVED_BYTES_MAX && self.memory.try_cover_if_owned(self.bytes).is_ok()
+    }
 }
 
 impl Snapshots {
     /// The caller shares the latch, which also orders this before the next commit.
     pub(crate) fn take(&self, id: CollectionId) -> Arc<Snapshot> {
-        let snapshot = Arc::new(Snapshot { id, saved: Mutex::new(Some(SavedPages::default())) });
+        let memory = Reservation::of_current(Purpose::Snapshots);
+        let saved = SavedPages { pages: HashMap::new(), bytes: 0, memory };
+        let snapshot = Arc::new(Snapshot { id, saved: Mutex::new(Some(saved)) });
         let mut open = lock(&self.open);
         open.retain(|it| it.strong_count() > 0);
         open.push(Arc::downgrade(&snapshot));
@@ -87,12 +100,8 @@ impl Snapshot {
     /// `None` is a page that could not be read.
     fn save(&self, key: &PageKey, page: Option<&Arc<[u8]>>) {
         let mut saved = lock(&self.saved);
-        match saved.as_mut().filter(|it| it.bytes < SAVED_BYTES_MAX).zip(page) {
-            Some((saved, page)) => {
-                saved.bytes += BYTES_PER_PAGE + page.len();
-                saved.pages.insert(key.clone(), Arc::clone(page));
-            }
-            None => *saved = None,
+        if !saved.as_mut().zip(page).is_some_and(|(saved, page)| saved.try_add(key, page)) {
+            *saved = None;
         }
     }
 }

@@ -43,6 +43,7 @@ impl Overlay {
             let has_writes =
                 self.written().next().is_some() || self.places.moved().next().is_some();
             if has_writes || self.has_changes() || !self.described.beside.is_empty() {
+                self.admit_commit(store)?;
                 if self.uncopied.is_due(store) {
                     Box::pin(self.copy_expiring(store)).await?;
                 }
@@ -93,6 +94,16 @@ impl Overlay {
             self.growth = Default::default();
             Ok(())
         })
+    }
+
+    /// The last moment at which a quota, a lack of memory or a stop can refuse the writes.
+    #[inline]
+    fn admit_commit(&mut self, store: &Store) -> Result<()> {
+        self.count_last_change();
+        if self.size.is_notable() && !self.shrinks() {
+            store.admit_write(self.size.written_bytes())?;
+        }
+        Ok(ferrokit_work::begin_commit()?)
     }
 
     /// Replaces the engine's refusal of a large batch by one in the terms of the transaction.

@@ -14,6 +14,7 @@ use std::hash::BuildHasherDefault;
 
 use ferrokit_engine::{BatchOp, Edit, Entry, KeyspaceId, Splices, UnixMillis, WriteOptions};
 use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_work::{Reservation, unseen};
 
 pub(crate) use self::commit::WRITTEN_AHEAD_BYTES;
 pub(crate) use self::described::DESCRIBED_BYTES_MAX;
@@ -109,6 +110,7 @@ pub struct Overlay {
     frozen_micros: Option<u16>,
     pub(crate) uncopied: Uncopied,
     size: Size,
+    memory: Reservation,
     /// The entry that was last handed out for a change. The counts do not have that change yet.
     uncounted: Option<usize>,
     /// The entries before this index know whether the engine has their keys.
@@ -180,7 +182,8 @@ impl Overlay {
             self.count_last_change();
             self.size.check(store, self.committed)?;
             if self.size.has_many_new_pages() {
-                self.release_new_pages(store, &store.logged(options)).await?;
+                store.admit_write(self.size.written_bytes())?;
+                unseen(self.release_new_pages(store, &store.logged(options))).await?;
             }
             Ok(())
         })
@@ -379,6 +382,7 @@ impl Overlay {
         self.places = Places::default();
         self.uncopied = Uncopied::default();
         self.size = Size::default();
+        self.memory.release();
         self.uncounted = None;
         self.looked_up = 0;
     }

@@ -2,6 +2,7 @@
 
 use ferrokit_engine::Error;
 use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_work::Purpose;
 
 use super::{Committed, Overlay, PendingWrite};
 use crate::listeners::events::Event;
@@ -17,6 +18,10 @@ const SPARE_BYTES_MAX: usize = 64 << 20;
 /// Below these, the engine's limits are not looked at before the commit.
 const NOTABLE_BYTES: usize = 1 << 20;
 const NOTABLE_WRITES: usize = 1 << 10;
+/// A write is in the overlay, in the commit's batch and in the engine's log.
+const COPIES_OF_WRITES: usize = 3;
+/// An entry and its index, in tables that grow by doubling.
+const BYTES_PER_ENTRY: usize = 3 * size_of::<PendingWrite>();
 
 /// The size of an overlay, or of one of its entries.
 #[derive(Debug, Clone, Copy, Default)]
@@ -24,6 +29,8 @@ pub(super) struct Size {
     /// The writes of the commit's batch, and their bytes as the engine counts them.
     writes: usize,
     bytes: usize,
+    /// Those bytes without the parts of edited values that only the engine has.
+    held_bytes: usize,
     new_page_bytes: usize,
     copied_bytes: usize,
     event_bytes: usize,
@@ -37,6 +44,17 @@ impl Size {
     pub(super) fn is_notable(&self) -> bool {
         self.writes > NOTABLE_WRITES
             || self.bytes + self.new_page_bytes + self.event_bytes > NOTABLE_BYTES
+    }
+
+    /// The most that the commit adds to the data.
+    pub(super) fn written_bytes(&self) -> usize {
+        self.held_bytes + self.new_page_bytes
+    }
+
+    #[inline]
+    fn memory_bytes(&self) -> usize {
+        let of_writes = COPIES_OF_WRITES * self.held_bytes + BYTES_PER_ENTRY * self.writes;
+        of_writes + self.new_page_bytes + self.copied_bytes + self.event_bytes
     }
 
     pub(super) fn has_many_new_pages(&self) -> bool {
@@ -105,8 +123,11 @@ impl Overlay {
         let size = &mut self.size;
         size.writes = size.writes + new.writes - old.writes;
         size.bytes = size.bytes + new.bytes - old.bytes;
+        size.held_bytes = size.held_bytes + new.held_bytes - old.held_bytes;
         size.new_page_bytes = size.new_page_bytes + new.new_page_bytes - old.new_page_bytes;
         size.copied_bytes = size.copied_bytes + new.copied_bytes - old.copied_bytes;
+        // Without memory, the transaction ends at its next pause or at its commit.
+        _ = self.memory.cover(Purpose::Transactions, size.memory_bytes());
     }
 
     fn size_of(&self, entry: &PendingWrite) -> Size {
@@ -118,7 +139,15 @@ impl Overlay {
         } else if self.is_unreachable(entry) {
             Size { new_page_bytes: held_bytes, ..Size::default() }
         } else {
-            Size { writes: 1, bytes, ..Size::default() }
+            let splices_len =
+                entry.edit.as_ref().map_or(0, |it| it.edit.splices().as_bytes().len());
+            let kept_len = entry.value.as_ref().map_or(splices_len, Vec::len);
+            Size {
+                writes: 1,
+                bytes,
+                held_bytes: entry.name.key.len() + kept_len,
+                ..Size::default()
+            }
         }
     }
 }

@@ -184,6 +184,8 @@ fn reset_stat(cx: &mut Context<'_>) -> Outcome {
     cx.services.statistics.workers.iter().for_each(crate::statistics::counters::WorkerStats::reset);
     if cx.services.tenancy.is_none() {
         cx.services.features.iter().for_each(|feature| feature.reset_statistics());
+        cx.services.request_memory.reset_statistics();
+        crate::system::allocator::reset_peak();
     }
     cx.reply.ok();
     Ok(())

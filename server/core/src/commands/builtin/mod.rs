@@ -31,6 +31,7 @@ mod migrate;
 mod modules;
 mod monitor;
 mod object;
+mod operations;
 mod payloads;
 mod pubsub;
 mod redirections;
@@ -80,6 +81,7 @@ const GROUPS: &[(Declare, Option<Scope>)] = &[
     (modules::declare, None),
     (monitor::declare, Some(Scope::Tenant)),
     (object::declare, Some(Scope::Tenant)),
+    (operations::declare, Some(Scope::Tenant)),
     (payloads::declare, Some(Scope::Tenant)),
     (pubsub::declare, Some(Scope::Tenant)),
     (redirections::declare, Some(Scope::Tenant)),

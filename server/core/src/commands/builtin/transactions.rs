@@ -6,16 +6,19 @@
 use ferrokit_engine::KeyspaceId;
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
-use ferrokit_redis::{KeySet, Refusal, Transaction, WatchList};
+use ferrokit_redis::{KeySet, Refusal, Transaction, WatchList, pace};
+use ferrokit_work as work;
 
 use crate::commands::context::{Context, Origin};
 use crate::commands::declaring::Commands;
 use crate::commands::entry::Treatment;
 use crate::commands::seams::CROSS_SLOT;
 use crate::commands::services::Services;
-use crate::commands::session::Modes;
 use crate::commands::transacting::Queue;
 use crate::commands::{invocation, tracked_reads};
+
+/// A short transaction never pauses, because it would keep the other writers of its keys waiting.
+const COMMANDS_PER_PAUSE: usize = 64;
 
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("transactions", Categories::TRANSACTION).since("1.2.0");
@@ -123,12 +126,8 @@ async fn exec(cx: &mut Context<'_>) -> Outcome {
         services.store().unwatch(watched);
         return Err(Refusal::text("EXECABORT Transaction discarded because of previous errors."));
     }
-    let keys = keys_of(cx, &queue, watched);
-    let mut transaction = Transaction::begin(services.store(), keys).await;
-    if renames_linked_value(cx, &queue).await {
-        drop(transaction);
-        transaction = Transaction::begin(services.store(), KeySet::all()).await;
-    }
+    let locked = work::unless_stopped(lock_keys(cx, &queue, watched)).await;
+    let mut transaction = locked.inspect_err(|_| services.store().unwatch(watched))?;
     let is_touched = watched.is_touched(services.store().now())
         || watched.keys().any(|(_, key)| !cx.session.routing.serves_key(cx.session, key))
         || transacting.has_watched_nothing && !services.persistence.is_loading();
@@ -139,7 +138,7 @@ async fn exec(cx: &mut Context<'_>) -> Outcome {
     }
     prepare(services, &mut transaction);
     cx.reply.array(queue.requests.len());
-    for (number, request) in &queue.requests {
+    for (count, (number, request)) in (1..).zip(&queue.requests) {
         let keyspace = cx.session.keyspace;
         let mut inner = Context {
             services,
@@ -154,13 +153,29 @@ async fn exec(cx: &mut Context<'_>) -> Outcome {
         };
         invocation::admit_and_invoke(&mut inner).await;
         // The commit fails in the same way, and that is the reply.
-        if inner.db.maintain_transaction().await.is_err()
-            || cx.session.modes.contains(Modes::OVERTIME)
-        {
+        if inner.db.maintain_transaction().await.is_err() || work::check().is_err() {
             break;
+        }
+        if count % COMMANDS_PER_PAUSE == 0 {
+            pace::note_work(COMMANDS_PER_PAUSE);
+            services.store().pause().await;
         }
     }
     commit(cx, transaction).await
+}
+
+async fn lock_keys<'c>(
+    cx: &mut Context<'c>,
+    queue: &Queue,
+    watched: &WatchList,
+) -> Transaction<'c> {
+    let store = cx.services.store();
+    let transaction = Transaction::begin(store, keys_of(cx, queue, watched)).await;
+    if !renames_linked_value(cx, queue).await {
+        return transaction;
+    }
+    drop(transaction);
+    Transaction::begin(store, KeySet::all()).await
 }
 
 /// Prepares the transaction of EXEC or of a script: its clock stands still, and all that it changes
@@ -174,18 +189,7 @@ pub(super) fn prepare(services: &Services, transaction: &mut Transaction<'_>) {
 pub(super) async fn commit(cx: &mut Context<'_>, mut transaction: Transaction<'_>) -> Outcome {
     let outbox = cx.session.outbox.take();
     let library_change = cx.session.library_change.take();
-    if cx.session.modes.contains(Modes::ABANDONED) {
-        cx.session.is_closing = true;
-        return Err(Refusal::text(
-            "ERR the script was cut off, because the server is shutting down",
-        ));
-    }
-    if cx.session.modes.contains(Modes::OVERTIME) {
-        cx.session.modes.remove(Modes::OVERTIME);
-        return Err(Refusal::text(
-            "ERR the script has exceeded MAXSCRIPTTIME; nothing was written",
-        ));
-    }
+    work::check()?;
     let client = ferrokit_redis::ClientId(cx.session.client.id);
     let own_reads = tracked_reads::split_own_reads(cx, transaction.overlay());
     let outcome = transaction.publish(client, cx.db.tally()).await;

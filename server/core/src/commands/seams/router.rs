@@ -42,6 +42,9 @@ pub trait Router: Send + Sync {
     /// Whether this server may write a slot at this monotonic time.
     fn leads(&self, slot: Slot, now: Duration) -> bool;
 
+    /// Whether a move or a succession waits for the commands that are running.
+    fn awaits_commands(&self) -> bool;
+
     /// Whether it wants to know the cost of each request.
     fn counts_costs(&self, settings: &Settings) -> bool;
 

@@ -213,6 +213,7 @@ impl Session {
         if let Some(tenancy) = &services.tenancy {
             *services = Arc::clone(&tenancy.server);
         }
+        self.client.work.join(&services.memory);
         self.membership.take_if(|it| it.wanted.is_none());
         let Some(membership) = &mut self.membership else { return };
         membership.place = None;
@@ -220,6 +221,7 @@ impl Session {
         match Place::take(services, name, &self.client).await {
             Ok(place) => {
                 *services = Arc::clone(&place.services);
+                self.client.work.join(&services.memory);
                 services.statistics.workers[self.worker].connections.add(1);
                 // A new connection is no way round the quota.
                 let free_at = services.tenant().map(|tenant| tenant.throttle.free_at());

@@ -171,6 +171,9 @@ super::table::parameter_table! {
     /// The most that all clients together may have the server hold, or a percentage of maxmemory; 0: no limit.
     "maxmemory-clients" Change::Applied(Subsystem::ClientLimit), maxmemory_clients: MemoryOrPercent =
         MemoryOrPercent::default();
+    /// The memory for requests, replies, transactions, scripts and queries of all clients. Beyond it, a command waits or fails; 0: no limit. The default is a quarter of memory-budget.
+    "request-max-memory" Change::Applied(Subsystem::ClientLimit), request_max_memory: Memory =
+        Memory::new(0, 0, EVER as u64).or_part_of_budget(4);
     /// Keys looked at to find one to evict.
     "maxmemory-samples" [SetByTenants] Change::AtOnce, maxmemory_samples: Number = Number::new(5, 1, INT);
     /// How long a command may evict: 0 hardly, 100 until the data is within maxmemory.
@@ -229,6 +232,8 @@ super::table::parameter_table! {
     /// Microseconds from which on a command is kept in the slow log; 0: all, -1: none.
     "slowlog-log-slower-than" / "commandlog-execution-slower-than" [SetByTenants] Change::AtOnce, slowlog_log_slower_than: Number =
         Number::new(10_000, -1, EVER);
+    /// Milliseconds after which a command that has not begun its commit fails; 0: never. The wait of a blocking command does not count.
+    "command-timeout" [SeenByTenants] Change::AtOnce, command_timeout: Number = Number::new(0, 0, EVER);
     /// Milliseconds that a script may run before other clients get BUSY; 0: no limit.
     "busy-reply-threshold" / "lua-time-limit" [SetByTenants] Change::AtOnce, busy_reply_threshold: Number =
         Number::new(5000, 0, EVER);

@@ -27,6 +27,7 @@ const MIMALLOC: u8 = 2;
 /// Which allocator has all blocks. It changes once, at the first allocation or before it.
 static CHOICE: AtomicU8 = AtomicU8::new(UNDECIDED);
 static TOTAL: AtomicI64 = AtomicI64::new(0);
+static PEAK: AtomicI64 = AtomicI64::new(0);
 
 thread_local! {
     static OWN: Cell<i64> = const { Cell::new(0) };
@@ -57,6 +58,15 @@ fn is_mimalloc() -> bool {
 pub(crate) fn allocated_bytes() -> u64 {
     let own = OWN.try_with(Cell::get).unwrap_or(0);
     u64::try_from(TOTAL.load(Ordering::Relaxed) + own).unwrap_or(0)
+}
+
+/// The most bytes that were allocated at once, since the start or [`reset_peak`].
+pub(crate) fn peak_bytes() -> u64 {
+    u64::try_from(PEAK.load(Ordering::Relaxed)).unwrap_or(0)
+}
+
+pub(crate) fn reset_peak() {
+    PEAK.store(TOTAL.load(Ordering::Relaxed), Ordering::Relaxed);
 }
 
 /// mimalloc uses no huge pages, because they are taken and given back only as a whole. For that
@@ -157,11 +167,19 @@ fn count(bytes: i64) {
             own.set(sum);
         } else {
             own.set(0);
-            TOTAL.fetch_add(sum, Ordering::Relaxed);
+            add_to_total(sum);
         }
     });
     if counted.is_err() {
         TOTAL.fetch_add(bytes, Ordering::Relaxed);
+    }
+}
+
+#[inline]
+fn add_to_total(bytes: i64) {
+    let total = TOTAL.fetch_add(bytes, Ordering::Relaxed) + bytes;
+    if total > PEAK.load(Ordering::Relaxed) {
+        PEAK.fetch_max(total, Ordering::Relaxed);
     }
 }
 

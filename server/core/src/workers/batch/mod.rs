@@ -381,7 +381,8 @@ impl<'b> Batch<'b> {
         if self.deferred == 0 {
             return true;
         }
-        let Workspace { input, arguments, lookahead, reply, run, scratch } = &mut *self.workspace;
+        let Workspace { input, arguments, lookahead, reply, run, scratch, .. } =
+            &mut *self.workspace;
         let services = &self.desk.services;
         let len = run.len();
         let only_reads = run.only_reads();

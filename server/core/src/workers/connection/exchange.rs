@@ -138,8 +138,16 @@ impl Exchange<'_> {
                     tracing::warn!(%client, "disconnected: input beyond client-query-buffer-limit");
                     return Poll::Ready(Exchanged::Cut);
                 }
-                _ => self.workspace.input.make_room(0),
+                _ => {}
             }
+            // The buffer grows by doubling.
+            let memory = &mut self.workspace.read_ahead;
+            if memory.try_cover(ferrokit_work::Purpose::Input, 2 * unread).is_err() {
+                let client = &self.client.peer;
+                tracing::warn!(%client, "disconnected: input beyond request-max-memory");
+                return Poll::Ready(Exchanged::Cut);
+            }
+            self.workspace.input.make_room(0);
             match ready!(self.poll_receive(cx)) {
                 Ok(0) | Err(_) => return Poll::Ready(Exchanged::Ended),
                 Ok(bytes) => self.worker.note_input(bytes),

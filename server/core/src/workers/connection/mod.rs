@@ -14,10 +14,11 @@
 //! Above [`output_soft_bytes`](crate::configuration::config::Limits) of unsent replies the connection stops reading. Above
 //! `output_hard_bytes`, or when the client took nothing for `output_stall`, it ends. Up to the soft
 //! bound it keeps reading while a write waits: a client may send a long pipeline before it reads
-//! any reply.
+//! any reply. The soft bound is lower while its tenant is short of memory.
 
 mod errands;
 mod exchange;
+mod long_requests;
 mod module_waits;
 mod state;
 mod tenancy;
@@ -27,7 +28,7 @@ pub(super) use state::ConnectionState;
 
 use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,10 +36,12 @@ use std::task::Poll;
 use std::time::Duration;
 
 use ferrokit_redis::refusal::engine_error_text;
+use ferrokit_work::FREE_BYTES;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::spawn_local;
 
 use self::exchange::{Exchange, Exchanged, Purpose};
+use self::long_requests::SHORT_BYTES_MAX;
 use self::state::PartialRequest;
 use super::Worker;
 use super::batch::{Batch, BatchEnd};
@@ -60,6 +63,9 @@ const LINGER_BYTES: usize = 1 << 20;
 const LINGER_SECS: u64 = 1;
 /// Unsent replies allowed before the client is authenticated.
 const UNSENT_BEFORE_AUTH: usize = 16 << 10;
+/// A connection runs no further requests while its unsent replies exceed this part of the memory that
+/// its tenant has left. So a client that reads slowly waits, and does not fail.
+const UNSENT_PARTS_OF_ROOM: usize = 4;
 
 struct Connection {
     /// Dropped before the socket, so that a client that sees the end is no longer listed.
@@ -122,7 +128,9 @@ pub(crate) fn spawn(
         desk,
     };
     spawn_local(async move {
-        match connection.run().await {
+        let work = Arc::clone(&connection.state.session.client.work);
+        let exit = work.run(pin!(connection.run())).await;
+        match exit {
             Exit::Cut => {}
             Exit::Finish => match connection.state.session.take_takeover() {
                 Some(takeover) => return Box::pin(connection.hand_over(takeover)).await,
@@ -150,7 +158,12 @@ impl Connection {
         let mut needed = 1;
         loop {
             if self.workspace.is_none() {
-                if self.wait_for_input().await.is_err() {
+                let ready = match self.state.long_request {
+                    None => self.wait_for_input().await,
+                    // Boxed, since it would make every connection larger.
+                    Some(_) => Box::pin(self.wait_for_long_input()).await,
+                };
+                if ready.is_err() {
                     return Exit::Cut;
                 }
                 if self.may_read_in_group() {
@@ -217,6 +230,9 @@ impl Connection {
             if self.hoards_before_auth() {
                 return Err(Exit::Cut);
             }
+            if self.state.long_request.is_some() && !self.pass_over_refused()? {
+                return Ok(1);
+            }
             if self.must_await_tenant() {
                 // Boxed, since it would make every connection larger.
                 Box::pin(self.await_tenant()).await?;
@@ -226,7 +242,14 @@ impl Connection {
                 return Err(Exit::Cut);
             }
             let exchanged = match ran {
-                BatchEnd::All { needed } => return Ok(needed),
+                BatchEnd::All { needed } => {
+                    self.workspace.iter_mut().for_each(|it| it.read_ahead.release());
+                    let is_short = needed <= SHORT_BYTES_MAX && self.state.long_request.is_none();
+                    if is_short || Box::pin(self.reserve_input(needed)).await? {
+                        return Ok(needed);
+                    }
+                    continue;
+                }
                 BatchEnd::Over => return Err(Exit::Finish),
                 BatchEnd::Paused if self.may_hold_replies() => Exchanged::Sent,
                 BatchEnd::Paused => self.exchange(Purpose::Relieve, 0).await,
@@ -473,8 +496,12 @@ impl Connection {
     }
 
     async fn exchange(&mut self, purpose: Purpose, needed: usize) -> Exchanged {
-        let soft_bytes = self.worker.services.limits.output_soft_bytes;
+        let mut soft_bytes = self.worker.services.limits.output_soft_bytes;
         let Some(workspace) = &mut self.workspace else { return Exchanged::Cut };
+        if workspace.reply.unsent().len() > FREE_BYTES {
+            let room = self.state.session.client.work.room_bytes();
+            soft_bytes = soft_bytes.min(FREE_BYTES.max(room / UNSENT_PARTS_OF_ROOM));
+        }
         if purpose == Purpose::Read {
             workspace.input.make_room(needed);
         }

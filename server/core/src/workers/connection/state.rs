@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ferrokit_protocol::{Arguments, Protocol};
 
+use super::long_requests::LongRequest;
 use crate::clients::client::Client;
 use crate::commands::{Services, Session};
 use crate::workers::Worker;
@@ -29,6 +30,7 @@ pub(crate) struct ConnectionState {
     pub session: Session,
     pub protocol: Protocol,
     pub(crate) partial: Option<PartialRequest>,
+    pub(super) long_request: Option<Box<LongRequest>>,
     pub seat: Seat,
     /// The most requests of a run.
     pub(crate) run_len_max: usize,
@@ -39,6 +41,7 @@ pub(crate) struct ConnectionState {
 impl ConnectionState {
     /// The state of a connection that `worker` has just accepted.
     pub(crate) fn new(worker: &Worker, client: Arc<Client>) -> Box<Self> {
+        client.work.join(&worker.services.memory);
         let mut session = Session::new(&worker.services, client, worker.index);
         session.follow_user();
         Box::new(Self {
@@ -47,6 +50,7 @@ impl ConnectionState {
             session,
             protocol: Protocol::default(),
             partial: None,
+            long_request: None,
             seat: Seat::default(),
             run_len_max: RUN_LEN_MAX,
             uncombined: 0,

@@ -1,6 +1,7 @@
 //! INFO about the process: server, clients, memory, processor.
 
 use ferrokit_service::systemd::SOCKET_VARIABLE;
+use ferrokit_work::Purpose;
 
 use super::Text;
 use crate::clients::client::ClientFlags;
@@ -90,6 +91,7 @@ pub(super) fn memory(cx: &Context<'_>, out: &mut Text) {
     out.field("used_memory_dataset", dataset);
     out.field("used_memory_dataset_perc", format_args!("{:.2}%", usage.dataset_percent()));
     out.field("allocator_allocated", of_allocator.allocated);
+    out.field("allocator_allocated_peak", allocator::peak_bytes());
     out.field("allocator_active", of_allocator.active);
     out.field("allocator_resident", of_allocator.resident);
     out.bytes("total_system_memory", system_memory_bytes());
@@ -117,11 +119,26 @@ pub(super) fn memory(cx: &Context<'_>, out: &mut Text) {
     out.field("mem_cluster_links", 0);
     out.field("mem_aof_buffer", 0);
     out.field("mem_resident_pages", cx.services.store().resident_bytes());
+    requests(cx, out);
     out.field("mem_allocator", allocator::name());
     // Databases are emptied in constant time, and keys are freed where they are removed.
     out.field("active_defrag_running", 0);
     out.field("lazyfree_pending_objects", 0);
     out.field("lazyfreed_objects", 0);
+}
+
+/// A tenant sees only the fields of its own share.
+fn requests(cx: &Context<'_>, out: &mut Text) {
+    let pool = &cx.services.request_memory;
+    out.field("mem_requests", pool.reserved());
+    for purpose in Purpose::ALL {
+        out.field(&format!("mem_requests_{}", purpose.name()), pool.reserved_for(*purpose));
+    }
+    out.field("mem_requests_peak", pool.peak());
+    out.field("mem_requests_max", pool.limit().unwrap_or(0));
+    out.field("mem_requests_refusals", pool.refusals());
+    out.field("mem_own_requests", cx.services.memory.reserved());
+    out.field("mem_own_requests_refusals", cx.services.memory.refusals());
 }
 
 pub(super) fn cpu(out: &mut Text) {

@@ -17,7 +17,8 @@ const SHARED_SECTIONS: &[(&str, &str)] = &[
     (
         "memory",
         "used_memory: used_memory_human used_memory_lua used_memory_vm_ used_memory_scripts \
-         used_memory_functions number_of_ maxmemory mem_clients_normal mem_allocator lazyfree",
+         used_memory_functions number_of_ maxmemory mem_clients_normal mem_own_ mem_allocator \
+         lazyfree",
     ),
     (
         "persistence",

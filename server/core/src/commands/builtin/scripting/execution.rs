@@ -10,13 +10,13 @@ use ferrokit_lua::{Answer, Call, Entry, Flags as ScriptFlags};
 use ferrokit_module::{Flags, Outcome};
 use ferrokit_protocol::Protocol;
 use ferrokit_redis::{KeySet, Refusal, Transaction};
+use ferrokit_work::unless_stopped;
 
 use super::attempt::{Attempt, CONFLICT, Locks, NEEDS_ALL_KEYS};
 use crate::commands::builtin::transactions;
 use crate::commands::context::Context;
-use crate::commands::session::Modes;
 use crate::commands::tracked_reads;
-use crate::scripts::{OVERTIME, SHUTDOWN, Watchdog, wasm};
+use crate::scripts::{Watchdog, wasm};
 
 /// Attempts that lock only some keys.
 const PARTIAL_ATTEMPTS: usize = 3;
@@ -68,12 +68,14 @@ pub(super) async fn execute(cx: &mut Context<'_>, program: &Program<'_>) -> Outc
     loop {
         let mut transaction;
         let locks = if attempts_left == 0 {
-            transaction = Transaction::begin(services.store(), KeySet::all()).await;
+            transaction =
+                unless_stopped(Transaction::begin(services.store(), KeySet::all())).await?;
             Locks::All(&mut transaction)
         } else {
             let declared = cx.args.from(3).take(program.keys).map(|key| (keyspace, key));
             let keys = declared.chain(undeclared.iter().map(|(keyspace, key)| (*keyspace, &**key)));
-            transaction = Transaction::begin(services.store(), KeySet::of(keys)).await;
+            transaction =
+                unless_stopped(Transaction::begin(services.store(), KeySet::of(keys))).await?;
             Locks::Some { transaction: &mut transaction, undeclared: &mut undeclared }
         };
         match attempt(cx, program, locks, &mut busy).await? {
@@ -104,7 +106,7 @@ async fn attempt<'c>(
     let answer;
     match program.code {
         Code::Lua(entry) => {
-            let mut lease = pool.lease(cx.session.worker).await?;
+            let mut lease = unless_stopped(pool.lease(cx.session.worker)).await??;
             let call = Call {
                 entry,
                 name: program.name,
@@ -122,7 +124,7 @@ async fn attempt<'c>(
             lease.give_back();
         }
         Code::Wasm(module, function) => {
-            let mut lease = pool.lease_sandbox(cx.session.worker).await;
+            let mut lease = unless_stopped(pool.lease_sandbox(cx.session.worker)).await?;
             let settings = &services.settings;
             let call = wasm::Call { module, function, arguments, keys, protocol, settings };
             attempt = Attempt::new(cx, program, locks, busy.take());
@@ -140,8 +142,6 @@ async fn attempt<'c>(
     match stop {
         Some(CONFLICT) => return Ok(Ending::Conflict),
         Some(NEEDS_ALL_KEYS) => return Ok(Ending::NeedsAllKeys),
-        Some(OVERTIME) => cx.session.modes.insert(Modes::OVERTIME),
-        Some(SHUTDOWN) => cx.session.modes.insert(Modes::ABANDONED),
         _ => {}
     }
     buffers.effects.apply(cx.services, cx.session);
