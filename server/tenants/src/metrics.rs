@@ -31,6 +31,12 @@ pub(crate) async fn write(out: &mut String, services: &Services) {
     series("bytes", "gauge", "Bytes that count against MAXBYTES", &bytes);
     let clients = |index| awake.of(&tenants[index]).map_or(0, |it| it.clients.table.count() as u64);
     series("clients", "gauge", "Connections now", &clients);
+    let reserved =
+        |index: usize| awake.of(&tenants[index]).map_or(0, |it| it.memory.reserved() as u64);
+    series("request_memory_bytes", "gauge", "Memory that its requests have reserved", &reserved);
+    let refusals = |index: usize| awake.of(&tenants[index]).map_or(0, |it| it.memory.refusals());
+    let help = "Times that a request was refused memory since the tenant woke";
+    series("request_memory_refusals_total", "counter", help, &refusals);
     for quota in [Quota::Bytes, Quota::OpsPerSecond, Quota::Clients] {
         let limit = |index: usize| tenants[index].definition().limit(quota);
         series(quota.name(), "gauge", "The quota; 0 is none", &limit);

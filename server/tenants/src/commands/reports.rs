@@ -43,7 +43,10 @@ fn info(cx: &mut Context<'_>) -> Outcome {
     let state = if awake.is_some() { "awake" } else { "asleep" };
     let mut numbers = Vec::from(Quota::ALL.map(|quota| (quota.name(), definition.limit(quota))));
     numbers.push(("bytes", services.persistence.bytes_of(tenant.partition)));
+    let awake = awake.as_ref();
     numbers.push(("clients", awake.map_or(0, |it| it.clients.table.count() as u64)));
+    numbers.push(("request_memory", awake.map_or(0, |it| it.memory.reserved() as u64)));
+    numbers.push(("request_memory_refusals", awake.map_or(0, |it| it.memory.refusals())));
     numbers.extend(COUNTERS.into_iter().map(|(name, _)| name).zip(tenant.usage.totals()));
     cx.reply.map(3 + numbers.len());
     cx.reply.field("name").bulk(tenant.name.as_bytes());
