@@ -105,6 +105,32 @@ def check_sampling(bench: Bench) -> None:
         passed(f"top samples the keys of {product} only when asked, and spares another client's run")
 
 
+def check_operations(bench: Bench) -> None:
+    with bench.serving(bench.ours, "--busy-reply-threshold", "600000") as server, bench.top(server) as window:
+        window.matches(r"Data ─+ requests [\d.]+ \w*B")
+        expect(calls(server, "operation|list") == 0, "top has asked for a list that it does not show")
+        window.resize(160, 24)
+        window.press("7")
+        window.shows("No long command is running.", "requests hold")
+        with server.connect() as connection:
+            client = connection.text("CLIENT", "ID")
+            connection.send([["EVAL", "while true do end", 0, HOSTILE]])
+            window.matches(rf"│ +{client} +127\S+ +default +default +[\d.]+ m?s +[\d.]+ \w*B +eval while true")
+            window.shows(ESCAPED)
+            server.ask("OPERATION", "KILL", client)
+            window.shows("No long command is running.")
+        server.ask("ACL", "SETUSER", "viewer", "on", "nopass", "+info")
+        with bench.top(server, "--user", "viewer") as restricted:
+            restricted.shows("primary")
+            restricted.press("7")
+            restricted.shows("This user may not run OPERATION LIST.")
+    with bench.serving(bench.redis) as server, bench.top(server) as window:
+        window.shows("primary")
+        window.press("7")
+        window.shows("This server has no OPERATION LIST.")
+    passed("top shows the running commands, or says why it cannot")
+
+
 def check_outages(bench: Bench) -> None:
     with bench.serving(bench.ours) as server, bench.top(server) as window:
         window.shows("live", "Busiest commands")

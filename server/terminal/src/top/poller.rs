@@ -8,7 +8,9 @@ use std::{io, mem};
 
 use ferrokit_primitives::lock;
 
-use super::figures::{Activity, Clients, HotKeys, Info, Node, Reading, Sample, SlowCommand};
+use super::figures::{
+    Activity, Clients, HotKeys, Info, Node, Operation, Reading, Sample, SlowCommand,
+};
 use super::link::Link;
 use crate::client::Target;
 use crate::error::Result;
@@ -25,6 +27,7 @@ pub(super) enum Source {
     Clients,
     SlowLog,
     Nodes,
+    Operations,
 }
 
 pub(super) enum Update {
@@ -35,6 +38,7 @@ pub(super) enum Update {
     Clients(Reading<(Clients, Duration)>),
     SlowLog(Reading<Vec<SlowCommand>>),
     Nodes(Reading<Vec<Node>>),
+    Operations(Reading<Vec<Operation>>),
     SamplingRefused(String),
     /// The server holds the results of this run of another client.
     SamplingWouldReplace(u64),
@@ -169,6 +173,9 @@ impl Poller {
             ),
             Source::Nodes => {
                 Update::Nodes(link.read("CLUSTER NODES", &[])?.map(|it| Node::list(it.bytes())))
+            }
+            Source::Operations => {
+                Update::Operations(link.read("OPERATION LIST", &[])?.map(|it| Operation::list(&it)))
             }
         };
         updates.push(update);

@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
-use super::figures::{Activity, Clients, HotKeys, Info, Node, Rates, Reading, SlowCommand};
+use super::figures::{
+    Activity, Clients, HotKeys, Info, Node, Operation, Rates, Reading, SlowCommand,
+};
 use super::poller::{Sampling, Update};
 
 /// More than the widest chart has columns.
@@ -22,16 +24,18 @@ pub(super) enum Tab {
     Clients,
     SlowLog,
     Topology,
+    Active,
 }
 
 impl Tab {
-    pub(super) const ALL: [Self; 6] = [
+    pub(super) const ALL: [Self; 7] = [
         Self::Overview,
         Self::Commands,
         Self::HotKeys,
         Self::Clients,
         Self::SlowLog,
         Self::Topology,
+        Self::Active,
     ];
 
     fn ahead(self, steps: usize) -> Self {
@@ -83,6 +87,7 @@ pub(super) struct State {
     pub(super) clients: Option<Reading<(Clients, Duration)>>,
     pub(super) slow_log: Option<Reading<Vec<SlowCommand>>>,
     pub(super) nodes: Option<Reading<Vec<Node>>>,
+    pub(super) operations: Option<Reading<Vec<Operation>>>,
     heard: Option<Instant>,
     loss: Option<String>,
 }
@@ -120,6 +125,7 @@ impl State {
                 Update::Clients(reading) => self.clients = Some(reading),
                 Update::SlowLog(reading) => self.slow_log = Some(reading),
                 Update::Nodes(reading) => self.nodes = Some(reading),
+                Update::Operations(reading) => self.operations = Some(reading),
                 Update::SamplingRefused(reason) => self.notice = Some(reason),
                 Update::SamplingWouldReplace(run) => {
                     let question =
@@ -152,7 +158,7 @@ impl State {
             KeyCode::Char('y') if questioned_run.is_some() => {
                 return self.sample_keys(questioned_run, now);
             }
-            KeyCode::Char(digit @ '1'..='6') => {
+            KeyCode::Char(digit @ '1'..='7') => {
                 self.open(Tab::Overview.ahead(digit as usize - '1' as usize));
             }
             KeyCode::Tab | KeyCode::Right => self.open(self.tab.ahead(1)),

@@ -46,6 +46,11 @@ impl Info {
         counts.fold(0, u64::saturating_add)
     }
 
+    /// The memory that requests have reserved. A tenant is told only its own.
+    pub(crate) fn request_bytes(&self) -> Option<u64> {
+        self.count("mem_requests").or_else(|| self.count("mem_own_requests"))
+    }
+
     /// Such as `ferrokit 0.2.0`. The other servers also report a version of Redis.
     pub(crate) fn product(&self) -> Option<String> {
         [("ferrokit", "ferrokit_version"), ("Valkey", "valkey_version"), ("Redis", "redis_version")]

@@ -10,6 +10,9 @@ use super::units;
 use crate::top::figures::{Info, warnings};
 use crate::top::state::{Health, State, Tab};
 
+/// A narrower window has no room for the whole names of all tabs.
+const TAB_NAMES_COLUMNS: u16 = 80;
+
 pub(super) fn draw_title(frame: &mut Frame<'_>, area: Rect, state: &State, health: &Health<'_>) {
     let status = match health {
         Health::Live => " ● live ".green(),
@@ -42,15 +45,19 @@ fn facts(info: &Info) -> impl Iterator<Item = String> {
     [role.map(String::from), info.text("engine").map(String::from), uptime].into_iter().flatten()
 }
 
-pub(super) fn tabs(current: Tab) -> Line<'static> {
+pub(super) fn tabs(current: Tab, columns: u16) -> Line<'static> {
+    let is_narrow = columns < TAB_NAMES_COLUMNS;
     let spans = (1..).zip(Tab::ALL).flat_map(|(number, tab): (u8, _)| {
         let name = match tab {
             Tab::Overview => "Overview ",
             Tab::Commands => "Commands ",
+            Tab::HotKeys if is_narrow => "Hot ",
             Tab::HotKeys => "Hot keys ",
             Tab::Clients => "Clients ",
+            Tab::SlowLog if is_narrow => "Slow ",
             Tab::SlowLog => "Slow log ",
             Tab::Topology => "Topology ",
+            Tab::Active => "Active ",
         };
         let [number, name] = [Span::from(format!(" {number} ")), Span::from(name)];
         match tab == current {

@@ -19,6 +19,7 @@ pub(super) enum Part {
     Clients,
     SlowLog,
     Topology,
+    Operations,
 }
 
 pub(super) fn parts(tab: Tab, area: Rect) -> Vec<(Part, Rect)> {
@@ -29,6 +30,7 @@ pub(super) fn parts(tab: Tab, area: Rect) -> Vec<(Part, Rect)> {
         Tab::Clients => Part::Clients,
         Tab::SlowLog => Part::SlowLog,
         Tab::Topology => Part::Topology,
+        Tab::Active => Part::Operations,
     };
     vec![(only, area)]
 }

@@ -13,7 +13,11 @@ const NAME_COLUMNS: usize = 8;
 const SIZE_COLUMNS: usize = 9;
 
 pub(super) fn draw_tiers(frame: &mut Frame<'_>, area: Rect, state: &State) {
-    let inner = panel::open(frame, area, panel::block("Data"));
+    // In the border, because a small window has no row to spare.
+    let requests = state.known_info().and_then(Info::request_bytes);
+    let note = requests.map(|bytes| format!("requests {}", units::bytes(bytes as f64)));
+    let caption = panel::caption(&note.unwrap_or_default()).dim().right_aligned();
+    let inner = panel::open(frame, area, panel::block("Data").title(caption));
     let info = match panel::info(state) {
         Ok(info) => info,
         Err(reason) => return panel::explain(frame, inner, &reason),

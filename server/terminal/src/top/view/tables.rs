@@ -7,7 +7,7 @@ use ratatui::style::Style;
 use super::listing::Kind::{Bar, Number, Text, Wide};
 use super::listing::{Column, Listing, Row};
 use super::{panel, units};
-use crate::top::figures::{CommandRates, HotKey, HotKeys, Node};
+use crate::top::figures::{CommandRates, HotKey, HotKeys, Info, Node};
 use crate::top::poller::SAMPLING_SECS;
 use crate::top::state::State;
 
@@ -153,6 +153,42 @@ pub(super) fn slow_log(state: &State) -> Listing {
         unless_empty(rows, "No command has exceeded slowlog-log-slower-than.")
     });
     Listing { title: "Slow log", note: String::new(), columns: COLUMNS, rows }
+}
+
+pub(super) fn operations(state: &State) -> Listing {
+    const COLUMNS: &[Column] = &[
+        Column("id", Number(2), 0),
+        Column("address", Text, 3),
+        Column("user", Text, 4),
+        Column("tenant", Text, 2),
+        Column("time", Number(7), 0),
+        Column("memory", Number(8), 1),
+        Column("command", Wide, 0),
+    ];
+    let rows = panel::known(state.operations.as_ref()).and_then(|operations| {
+        let rows = operations.iter().map(|it| {
+            plain([
+                it.id.to_string(),
+                it.address.clone(),
+                it.user.clone(),
+                it.tenant.clone(),
+                units::micros(it.time_ms as f64 * 1000.0),
+                units::bytes(it.memory_bytes as f64),
+                it.command.clone(),
+            ])
+        });
+        unless_empty(rows, "No long command is running.")
+    });
+    let note = state.known_info().and_then(request_memory).unwrap_or_default();
+    Listing { title: "Running commands", note, columns: COLUMNS, rows }
+}
+
+fn request_memory(info: &Info) -> Option<String> {
+    let held = units::bytes(info.request_bytes()? as f64);
+    Some(match info.count("mem_requests_max") {
+        Some(limit @ 1..) => format!("requests hold {held} of {}", units::bytes(limit as f64)),
+        _ => format!("requests hold {held}"),
+    })
 }
 
 /// A user who may not run `INFO` can often still list the servers of a cluster.
