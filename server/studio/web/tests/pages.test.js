@@ -211,6 +211,7 @@ test(
         "keys?key=orders",
         "console",
         "search?query=*",
+        "analysis?tab=running",
         "analysis?tab=clients",
         "topology",
         "regions",

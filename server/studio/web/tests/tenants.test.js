@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { launch, visiting } from "./browser.js";
-import { Server } from "./servers.js";
+import { Server, eventually } from "./servers.js";
 
 const place = {};
 
@@ -23,7 +23,7 @@ test(
     await user.submit("Create", { Name: "shop", "Most data": "1mb" });
     await user.press("Edit", "shop");
     await user.submit("Save", { Connections: "7" });
-    await user.sees("0 of 7");
+    await user.sees(/0 of 7\s+0 B\s+0\s/);
     assert.match(server.cli("TENANT INFO shop"), /maxbytes\n1048576/);
     await user.press("Erase", "shop");
     await user.answer("Erase", { "Its name, to confirm": "other" });
@@ -34,6 +34,25 @@ test(
     server.cli("CONFIG SET key-policies default/card:*=redact");
     await user.open("tenants?tab=policies");
     await user.sees(/default\s+card:\*\s+redact/);
+  }),
+);
+
+test(
+  "a tenant's refusals of memory are counted, and the overview names the tenant",
+  visiting(place, async (user, server) => {
+    server.cli(
+      "TENANT CREATE greedy",
+      "ACL SETUSER eater on >secret namespace:greedy ~* +@all",
+      "CONFIG SET request-max-memory 8mb",
+    );
+    await user.open("overview");
+    await eventually(async () => {
+      server.cli("AUTH eater secret", `EVAL "return #string.rep('x', 5e7)" 0`);
+      assert.match(await user.textOf(), /The tenant greedy was refused memory/);
+    });
+    await user.open("tenants");
+    await user.sees(/greedy\s+awake\s+[\d.]+ \w*B\s+0\s+0 B\s+[1-9]/, "tbody");
+    server.cli("TENANT DROP greedy");
   }),
 );
 

@@ -48,3 +48,8 @@ export class Figures {
     return [...this.values.keys()].filter((name) => pattern.test(name));
   }
 }
+
+/** The field of INFO with the memory of requests. A tenant is told only its own. */
+export function requestsFieldOf(info: Figures): string {
+  return info.has("mem_requests") ? "mem_requests" : "mem_own_requests";
+}

@@ -20,7 +20,7 @@ const RISKS: [RegExp, string][] = [
     /^(FT\.DROP\w*|CDC\.DROP|PIPELINE\.DROP|FUNCTION DELETE|ACL DELUSER) /,
     "This cannot be undone.",
   ],
-  [/^(CLIENT (KILL|PAUSE)|DEBUG) /, "It may disturb other clients."],
+  [/^(CLIENT (KILL|PAUSE)|OPERATION KILL|DEBUG) /, "It may disturb other clients."],
   [/^KEYS /, "It walks all keys. SCAN does that a page at a time."],
 ];
 

@@ -1,5 +1,6 @@
 import type { VNode } from "preact";
-import type { Figures } from "../../server/info";
+import { useMemo } from "preact/hooks";
+import { type Figures, requestsFieldOf } from "../../server/info";
 import { fromText } from "../../text/bytes";
 import {
   formatCompact,
@@ -14,8 +15,12 @@ import { useLoad, useServer } from "../../ui/loading";
 import { Card, Facts } from "../../ui/parts";
 import { Loaded, Notice } from "../../ui/states";
 import { Text } from "../../ui/text";
+import { Bounds } from "./bounds";
 import { Interval, type Sample, TIERS, takeSample } from "./samples";
 import { warningsOf } from "./warnings";
+
+/** Asking each tenant and each feed costs far more than a sample. */
+const BOUNDS_EVERY_MS = 10_000;
 
 export function Overview(): VNode {
   const { client, isCluster } = useServer();
@@ -24,7 +29,7 @@ export function Overview(): VNode {
     <Loaded load={load}>
       {(samples) => (
         <>
-          {!load.error && <Warnings sample={samples.at(-1)!} />}
+          {!load.error && <Warnings samples={samples} />}
           <Summary info={samples.at(-1)!.info} isCluster={isCluster} />
           <Charts samples={samples} />
         </>
@@ -33,8 +38,24 @@ export function Overview(): VNode {
   );
 }
 
-function Warnings({ sample }: { sample: Sample }): VNode {
-  const warnings = warningsOf(sample);
+function Warnings({ samples }: { samples: Sample[] }): VNode {
+  const { client, isCluster } = useServer();
+  const { info } = samples.at(-1)!;
+  const bounds = useMemo(() => new Bounds(client, isCluster), [client.database]);
+  const isTenant = info.has("tenant");
+  // In a cluster too, every shard has a part of each feed.
+  const hasFeeds = info.number("cdc_feeds") > 0;
+  const tenants = useLoad(
+    async () => (isTenant ? [] : bounds.ofTenants()),
+    [bounds],
+    BOUNDS_EVERY_MS,
+  );
+  const feeds = useLoad(
+    async () => (hasFeeds ? bounds.ofFeeds() : []),
+    [bounds, hasFeeds],
+    BOUNDS_EVERY_MS,
+  );
+  const warnings = [...warningsOf(samples), ...(tenants.value ?? []), ...(feeds.value ?? [])];
   return (
     <>
       {warnings.map(({ tone, title, detail }) => (
@@ -62,6 +83,7 @@ function Summary({ info, isCluster }: { info: Figures; isCluster: boolean }): VN
           info.has("tenant")
             ? ["Data", formatSize(info.number("used_memory"))]
             : ["Memory of the process", formatSize(info.number("used_memory_rss"))],
+          ["Memory of requests", formatSize(info.number(requestsFieldOf(info)))],
           ["Role", info.text("role") === "master" ? "primary" : "replica"],
           ["Running for", formatSeconds(info.number("uptime_in_seconds"))],
           ["Version", info.text("ferrokit_version")],

@@ -8,7 +8,15 @@ const SAMPLES_MAX = 300;
 /** After a longer pause, a rate would be an average that the charts show as a moment's. */
 const PAUSE_MAX_MS = 10_000;
 /** On a quiet server, their times would be all that the chart shows. */
-const OWN_COMMANDS = ["info", "latency|histogram", "cluster|info"];
+const OWN_COMMANDS = [
+  "info",
+  "latency|histogram",
+  "cluster|info",
+  "tenant|list",
+  "tenant|info",
+  "cdc.list",
+  "cdc.info",
+];
 
 export interface Sample {
   timeMs: number;

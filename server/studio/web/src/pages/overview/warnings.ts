@@ -1,14 +1,16 @@
 // What is wrong with the server, in plain words.
 
-import type { Figures } from "../../server/info";
+import { type Figures, requestsFieldOf } from "../../server/info";
 import { toText } from "../../text/bytes";
 import { formatCount, formatSeconds, formatSize } from "../../text/format";
 import type { Sample } from "./samples";
 
-const NEARLY_FULL = 0.9;
+export const NEARLY_FULL = 0.9;
 const REPLICA_LAG_BYTES_MAX = 64 << 20;
 const REPLICA_SILENCE_SECONDS_MAX = 10;
 const CLOCK_SKEW_SECONDS_MAX = 5;
+/** The server reads the commits of its log, and those that a region lacks, a moment apart. */
+const LOG_MARGIN = 1.01;
 const INTENDED_REFUSALS = ["replica", "read_only"];
 
 export interface Warning {
@@ -78,6 +80,20 @@ function* ofLimits(info: Figures): Generator<Warning> {
   }
 }
 
+function* ofRequests(samples: Sample[]): Generator<Warning> {
+  const counter = `${requestsFieldOf(samples.at(-1)!.info)}_refusals`;
+  const infos = samples.map((sample) => sample.info).filter((info) => info.has(counter));
+  const counts = infos.map((info) => info.number(counter));
+  if (counts.some((count, at) => count > (counts[at - 1] ?? count))) {
+    yield {
+      tone: "warn",
+      title: "Requests were refused memory.",
+      detail:
+        "They need more than request-max-memory leaves them. The page Analysis shows what is running.",
+    };
+  }
+}
+
 function* ofCopies(info: Figures): Generator<Warning> {
   if (info.text("master_link_status") === "down") {
     const isSyncing = info.number("master_sync_in_progress") > 0;
@@ -127,6 +143,14 @@ function* ofRegions(info: Figures): Generator<Warning> {
         title: `The region ${name} is ${state}.`,
         detail: "Metadata grows until it returns or is removed. REGION LIST says more.",
       };
+      if (peer.number("pending_commits") > LOG_MARGIN * info.number("region_log_commits")) {
+        yield {
+          tone: "warn",
+          title: `The log for the region ${name} is full.`,
+          detail:
+            "It has dropped changes, so the regions will merge. No write is lost. region-log-size sets its size.",
+        };
+      }
     }
     const skewSeconds = Math.abs(peer.number("clock_skew_ms")) / 1000;
     if (skewSeconds > CLOCK_SKEW_SECONDS_MAX) {
@@ -159,12 +183,14 @@ function* ofCluster(cluster: Figures): Generator<Warning> {
   }
 }
 
-export function warningsOf({ info, cluster }: Sample): Warning[] {
+export function warningsOf(samples: Sample[]): Warning[] {
+  const { info, cluster } = samples.at(-1)!;
   return [
     ...ofStorage(info),
     ...ofCluster(cluster),
     ...ofCopies(info),
     ...ofRegions(info),
     ...ofLimits(info),
+    ...ofRequests(samples),
   ];
 }

@@ -79,6 +79,8 @@ function Rows({ names, onChange }: { names: Bytes[]; onChange: () => void }): VN
       cell: (it) => Number.isFinite(shareOf(it)) && <Meter share={shareOf(it)} label="Data" />,
     },
     quotaColumn("Clients", "clients"),
+    figureColumn("Memory", "request_memory", formatSize),
+    figureColumn("Refusals", "request_memory_refusals"),
     figureColumn("Commands", "commands"),
     figureColumn("Throttled", "throttled"),
     { title: "", look: "tools", cell: toolsOf },
