@@ -187,3 +187,82 @@ tests:
         exp_alerts:
           - exp_labels: { job: ferrokit, instance: a, tenant: shop, severity: warning }
             exp_annotations: { summary: "The tenant shop of a is at 95% of MAXCLIENTS." }
+
+  - name: a tenant is full above a quota at which it does not evict
+    interval: 1m
+    input_series:
+      - { series: 'ferrokit_tenant_bytes{job="ferrokit", instance="a", tenant="shop"}', values: 101x3 }
+      - { series: 'ferrokit_tenant_maxbytes{job="ferrokit", instance="a", tenant="shop"}', values: 100x3 }
+      - { series: 'ferrokit_tenant_maxbytes_refuses_writes{job="ferrokit", instance="a", tenant="shop"}', values: 1x3 }
+      - { series: 'ferrokit_tenant_bytes{job="ferrokit", instance="a", tenant="cache"}', values: 101x3 }
+      - { series: 'ferrokit_tenant_maxbytes{job="ferrokit", instance="a", tenant="cache"}', values: 100x3 }
+      - { series: 'ferrokit_tenant_maxbytes_refuses_writes{job="ferrokit", instance="a", tenant="cache"}', values: 0x3 }
+      - { series: 'ferrokit_tenant_bytes{job="ferrokit", instance="a", tenant="small"}', values: 95x3 }
+      - { series: 'ferrokit_tenant_maxbytes{job="ferrokit", instance="a", tenant="small"}', values: 100x3 }
+      - { series: 'ferrokit_tenant_maxbytes_refuses_writes{job="ferrokit", instance="a", tenant="small"}', values: 1x3 }
+      - { series: 'ferrokit_tenant_bytes{job="ferrokit", instance="a", tenant="free"}', values: 101x3 }
+      - { series: 'ferrokit_tenant_maxbytes{job="ferrokit", instance="a", tenant="free"}', values: 0x3 }
+      - { series: 'ferrokit_tenant_maxbytes_refuses_writes{job="ferrokit", instance="a", tenant="free"}', values: 1x3 }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: FerrokitTenantFull
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: a, tenant: shop, severity: critical }
+            exp_annotations: { summary: "The tenant shop of a is full, and its writes are refused." }
+
+  - name: only new refusals of memory count, and a tenant that falls asleep has none
+    interval: 1m
+    input_series:
+      - { series: 'ferrokit_request_memory_refusals_total{job="ferrokit", instance="a"}', values: 7 7 7 8x8 }
+      - { series: 'ferrokit_tenant_request_memory_refusals_total{job="ferrokit", instance="a", tenant="shop"}', values: 0 0 0 1x8 }
+      - { series: 'ferrokit_tenant_request_memory_refusals_total{job="ferrokit", instance="a", tenant="sleepy"}', values: 7 7 7 0x8 }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: FerrokitRequestMemoryRefused }
+      - eval_time: 4m
+        alertname: FerrokitRequestMemoryRefused
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: a, severity: warning }
+            exp_annotations: { summary: "a refuses memory to requests." }
+      - eval_time: 4m
+        alertname: FerrokitTenantRequestMemoryRefused
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: a, tenant: shop, severity: warning }
+            exp_annotations: { summary: "a refuses memory to requests of the tenant shop." }
+      - { eval_time: 10m, alertname: FerrokitRequestMemoryRefused }
+
+  - name: a log is full for a region that is down and lacks more than it has
+    interval: 1m
+    input_series:
+      - { series: 'ferrokit_region_log_commits{job="ferrokit", instance="a"}', values: 100x6 }
+      - { series: 'ferrokit_region_peer_pending_commits{job="ferrokit", instance="a", peer="us"}', values: 150x6 }
+      - { series: 'ferrokit_region_peer_down{job="ferrokit", instance="a", peer="us"}', values: 1x6 }
+      - { series: 'ferrokit_region_peer_pending_commits{job="ferrokit", instance="a", peer="asia"}', values: 100x6 }
+      - { series: 'ferrokit_region_peer_down{job="ferrokit", instance="a", peer="asia"}', values: 1x6 }
+      - { series: 'ferrokit_region_peer_pending_commits{job="ferrokit", instance="a", peer="new"}', values: 900x6 }
+      - { series: 'ferrokit_region_peer_down{job="ferrokit", instance="a", peer="new"}', values: 0x6 }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: FerrokitRegionLogFull }
+      - eval_time: 6m
+        alertname: FerrokitRegionLogFull
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: a, peer: us, severity: warning }
+            exp_annotations: { summary: "The log of a has dropped changes that the region us lacks." }
+
+  - name: a feed at its bound refuses writes or drops entries
+    interval: 1m
+    input_series:
+      - { series: 'ferrokit_feed_full{job="ferrokit", instance="a", feed="strict"}', values: 1x3 }
+      - { series: 'ferrokit_feed_full{job="ferrokit", instance="a", feed="lossy"}', values: 0x3 }
+      - { series: 'ferrokit_feed_dropped_entries_total{job="ferrokit", instance="a", feed="strict"}', values: 0x3 }
+      - { series: 'ferrokit_feed_dropped_entries_total{job="ferrokit", instance="a", feed="lossy"}', values: 0+5x3 }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: FerrokitFeedFull
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: a, feed: strict, severity: critical }
+            exp_annotations: { summary: "The feed strict of a is full, and writes of its keys are refused." }
+      - eval_time: 2m
+        alertname: FerrokitFeedDropsEntries
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: a, feed: lossy, severity: warning }
+            exp_annotations: { summary: "The feed lossy of a has dropped entries that a group had not acknowledged." }

@@ -61,6 +61,12 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of maxmemory, where it refuses writes."
+      - alert: FerrokitRequestMemoryRefused
+        expr: increase(ferrokit_request_memory_refusals_total{job=~".*ferrokit.*"}[5m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} refuses memory to requests."
       - alert: FerrokitDataDamaged
         expr: ferrokit_engine_damaged_blocks{job=~".*ferrokit.*"} > 0
         for: 1m
@@ -283,6 +289,17 @@ groups:
           severity: warning
         annotations:
           summary: "The region {{ $labels.peer }} lacks writes of {{ $labels.instance }} that are older than a minute."
+      - alert: FerrokitRegionLogFull
+        # A new region lacks more than the log has too, but it is being copied and not down.
+        expr: |-
+          ferrokit_region_peer_pending_commits{job=~".*ferrokit.*"}
+          > ignoring (peer) group_left () ferrokit_region_log_commits{job=~".*ferrokit.*"}
+          and ferrokit_region_peer_down{job=~".*ferrokit.*"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The log of {{ $labels.instance }} has dropped changes that the region {{ $labels.peer }} lacks."
       - alert: FerrokitRegionCopyLong
         expr: ferrokit_region_copying{job=~".*ferrokit.*"} == 1
         for: 1h
@@ -306,6 +323,21 @@ groups:
           severity: warning
         annotations:
           summary: "The tenant {{ $labels.tenant }} of {{ $labels.instance }} is at {{ $value | humanizePercentage }} of MAXBYTES, where its writes are refused."
+      - alert: FerrokitTenantFull
+        expr: |-
+          ferrokit_tenant_bytes{job=~".*ferrokit.*"} > (ferrokit_tenant_maxbytes{job=~".*ferrokit.*"} > 0)
+          and ferrokit_tenant_maxbytes_refuses_writes{job=~".*ferrokit.*"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The tenant {{ $labels.tenant }} of {{ $labels.instance }} is full, and its writes are refused."
+      - alert: FerrokitTenantRequestMemoryRefused
+        expr: increase(ferrokit_tenant_request_memory_refusals_total{job=~".*ferrokit.*"}[5m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} refuses memory to requests of the tenant {{ $labels.tenant }}."
       - alert: FerrokitTenantNearMaxclients
         expr: ferrokit_tenant_clients{job=~".*ferrokit.*"} / (ferrokit_tenant_maxclients{job=~".*ferrokit.*"} > 0) > 0.9
         for: 5m
