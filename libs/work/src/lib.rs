@@ -23,7 +23,8 @@ pub use current::{bytes_to_hold, check, large_turn, stop, with_current};
 pub use pool::{Pool, Purpose, Share, Turn};
 pub use reservation::{FREE_BYTES, Reservation};
 pub use stoppable::{
-    begin_commit, begin_step, is_stoppable, note_write, replace_stoppable, unless_stopped, unseen,
+    begin_commit, begin_step, fail_with, is_stoppable, note_write, replace_stoppable,
+    unless_stopped, unseen,
 };
 pub use urgency::{Urge, Urgency};
 pub use work::{Operation, Stop, Work};

@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
-use crate::current::{check, with_current};
+use crate::current::{check, stop, with_current};
 use crate::work::Stop;
 
 thread_local! {
@@ -41,6 +41,14 @@ pub fn begin_commit() -> Result<(), Stop> {
         note_write();
     }
     Ok(())
+}
+
+/// Passes on why a step has failed, and keeps a stoppable operation from committing its other steps.
+pub fn fail_with(reason: Stop) -> Stop {
+    if is_stoppable() {
+        stop(reason);
+    }
+    reason
 }
 
 /// Makes an operation of several commits stoppable again. What it has committed must do no harm if no

@@ -82,15 +82,22 @@ fn the_requests_behind_that_of_a_killed_client_do_not_run() {
 fn a_transaction_fails_as_a_whole_at_its_timeout() {
     let server = server();
     let mut client = server.client();
+    let mut subscriber = server.client();
+    subscriber.ask("SUBSCRIBE news");
     client.check("CONFIG SET command-timeout 50", OK);
     client.ask("MULTI");
-    client.ask("SET before 1");
+    for words in ["SET before 1", "PUBLISH news early", "SELECT 3"] {
+        client.ask(words);
+    }
     client.send(&request(&ENDLESS_WRITE));
     client.read_value();
     client.send(&request(&["EXEC"]));
     expect_error(&mut client, "command-timeout");
     client.check("CONFIG SET command-timeout 0", OK);
-    client.check("EXISTS before k", ":0\r\n");
+    assert!(client.ask("CLIENT INFO").text().contains(" db=0 "));
+    client.check("EXISTS before", ":0\r\n");
+    client.ask("PUBLISH news late");
+    assert_eq!(subscriber.read_value().array()[2].text(), "late");
 }
 
 #[test]

@@ -111,6 +111,38 @@ fn a_small_request_cannot_make_a_large_write() {
 }
 
 #[test]
+fn a_long_string_without_room_fails_its_whole_transaction() {
+    let server = TestServer::on("hybridlog:{}");
+    let mut client = server.client();
+    client.send(&set("long", 3 * MIB));
+    client.expect(OK.as_bytes());
+    client.check("CONFIG SET request-max-memory 2mb", OK);
+    for words in ["GET long", "SETRANGE far 3000000 x"] {
+        for words in ["MULTI", "INCR counter", words] {
+            client.ask(words);
+        }
+        expect_no_room(&mut client, &["EXEC"]);
+    }
+    client.check("DBSIZE", ":1\r\n");
+}
+
+#[test]
+fn a_client_that_reads_only_after_its_last_request_goes_on_when_there_is_memory_again() {
+    let server = server();
+    let mut client = server.client();
+    let mut operator = server.client();
+    std::thread::scope(|scope| {
+        let message = "m".repeat(10_000);
+        let requests = request(&["ECHO", &message]).repeat(4000);
+        let sender = &mut client;
+        scope.spawn(move || sender.send(&requests));
+        until("its replies wait", || reserved(&mut operator, "mem_requests_replies") > 4 * MIB);
+        operator.check("CONFIG SET request-max-memory 1gb", OK);
+    });
+    (0..4000).for_each(|_| assert_eq!(client.read_value().text().len(), 10_000));
+}
+
+#[test]
 fn a_queue_without_room_spoils_its_transaction() {
     let server = server();
     let mut client = server.client();

@@ -161,7 +161,8 @@ impl Db<'_> {
             let mut len = 0;
             self.peek_entry_parts(page, &[], &mut |parts| len = parts.value_len()).await?;
             let sleep = |time| self.store.env().timer.sleep(time);
-            memory.cover_patiently(Purpose::Values, COPIES_OF_READ * len, sleep).await?;
+            let covered = memory.cover_patiently(Purpose::Values, COPIES_OF_READ * len, sleep);
+            covered.await.map_err(ferrokit_work::fail_with)?;
         }
         Ok(memory)
     }

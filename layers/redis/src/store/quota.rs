@@ -5,15 +5,15 @@
 
 use std::sync::atomic::Ordering;
 
-use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_protocol::refusal::Result;
+use ferrokit_work::{Stop, fail_with};
 
 use super::Store;
 
 /// A smaller write is never refused, so it does not ask the engine for its bytes.
 pub(crate) const LARGE_WRITE_BYTES: usize = 1 << 20;
 
-const FAR_BEYOND: Refusal =
-    Refusal::text("OOM the command would take the data beyond twice 'maxmemory'");
+const FAR_BEYOND: Stop = Stop("OOM the command would take the data beyond twice 'maxmemory'");
 
 impl Store {
     /// Refuses the large writes of clients that would take the data beyond twice `bytes`. 0 is no quota.
@@ -37,6 +37,6 @@ impl Store {
         let Some(inventory) = inventory else { return Ok(()) };
         let used = inventory.usage().bytes.saturating_sub(self.backlogs().bytes().stored);
         let fits = used.saturating_add(bytes as u64) <= quota.saturating_mul(2);
-        if fits { Ok(()) } else { Err(FAR_BEYOND) }
+        if fits { Ok(()) } else { Err(fail_with(FAR_BEYOND).into()) }
     }
 }

@@ -77,6 +77,7 @@ impl Target<'_, '_> {
         let size = self.step_size();
         let mut total = time;
         while build.is_some() {
+            work::begin_step().map_err(Refusal::from)?;
             self.sleep(time / STEP_PER_PAUSE);
             // Between two steps no lock is held, and any error abandons the build.
             if total_max.is_some_and(|limit| total > limit) {
@@ -96,6 +97,8 @@ impl Target<'_, '_> {
         let size = self.step_size();
         self.limits.time = None;
         loop {
+            // The statement may have succeeded, so it must not be dropped any more.
+            work::check().map_err(Refusal::from)?;
             let mut is_done = true;
             let time = self.step(IfAbsent::Refuse, &mut |graph| {
                 graph.clear_discarded(size)?;
@@ -115,7 +118,6 @@ impl Target<'_, '_> {
 
     /// Returns the time of the write, without the wait for the key.
     fn step(&mut self, if_absent: IfAbsent, body: &mut Body<'_>) -> Result<Duration, Failure> {
-        work::begin_step().map_err(Refusal::from)?;
         let mut time = Duration::ZERO;
         self.write(if_absent, EVENT, &mut |graph| {
             body(graph)?;

@@ -55,6 +55,14 @@ impl Budget {
         Ok(())
     }
 
+    /// For memory that the query can do without. Returns whether it has got it.
+    pub(crate) fn try_reserve(&mut self, bytes: usize) -> bool {
+        let total = self.held_bytes.saturating_add(bytes);
+        self.limits.bytes.is_none_or(|limit| total <= limit)
+            && self.memory.try_cover(Purpose::Queries, total).is_ok()
+            && self.reserve(bytes).is_ok()
+    }
+
     pub(crate) fn release(&mut self, bytes: usize) {
         self.held_bytes = self.held_bytes.saturating_sub(bytes);
         self.memory.shrink_to(self.held_bytes.saturating_add(SPARE_BYTES));

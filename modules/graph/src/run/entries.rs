@@ -120,6 +120,11 @@ impl<'q, 'c> Entries<'q, 'c> {
         self.written_bytes_max / CACHE_SHARE
     }
 
+    /// For a cache. Returns whether there is memory for it.
+    pub(crate) fn try_reserve(&mut self, bytes: usize) -> bool {
+        self.budget.try_reserve(bytes)
+    }
+
     pub(crate) fn may_write(&self) -> bool {
         matches!(self.value, Opened::Writer(_))
     }

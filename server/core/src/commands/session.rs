@@ -102,7 +102,7 @@ pub struct Session {
     pub blocked: Option<Box<Blocked>>,
     /// Set with `blocked`, if the command may succeed after this time although no key is written.
     pub retries_after: Option<std::time::Duration>,
-    /// Present from a script's first PUBLISH until its transaction ends.
+    /// Present from the first PUBLISH of a script or of EXEC until its transaction ends.
     pub(super) outbox: Option<Box<Outbox>>,
     /// Present from the first change of the libraries in EXEC until its commit.
     pub(super) library_change: Option<Box<LibraryChange>>,

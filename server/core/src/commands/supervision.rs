@@ -173,6 +173,8 @@ pub(super) fn blame_stop(cx: &mut Context<'_>, mark: usize, outcome: &mut Outcom
     let Err(stop) = work::check() else { return };
     cx.reply.recover(mark);
     *outcome = Err(stop.into());
+    // It may have begun to block before its commit.
+    cx.session.blocked = None;
     // Its later requests must not run without this one.
     cx.session.is_closing |= stop == SHUTDOWN || cx.session.client.ending() == Ending::Cut;
 }

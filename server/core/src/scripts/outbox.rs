@@ -1,6 +1,7 @@
-//! [`Outbox`]: the messages that scripts have published, until their writes are committed.
+//! [`Outbox`]: the messages that a script or EXEC has published, until their writes are committed.
 
 use ferrokit_redis::{Refusal, Result};
+use ferrokit_work::{Purpose, Reservation};
 
 use crate::clients::pubsub::{Kind, PubSub};
 
@@ -17,6 +18,7 @@ struct Message {
 pub(crate) struct Outbox {
     messages: Vec<Message>,
     bytes: usize,
+    memory: Reservation,
 }
 
 impl Outbox {
@@ -25,6 +27,7 @@ impl Outbox {
         if bytes > BYTES_MAX {
             return Err(Refusal::text("ERR the messages of the script are over 1 GiB"));
         }
+        self.memory.cover(Purpose::Transactions, bytes)?;
         self.bytes = bytes;
         self.messages.push(Message { kind, channel: channel.into(), text: text.into() });
         Ok(())

@@ -111,11 +111,11 @@ fn end_stalled_clients(worker: &Worker, now: u64) {
     let idle_secs_max = worker.services.settings.timeout.get_unsigned();
     let has_timeout = worker.services.settings.command_timeout.get() > 0;
     worker.services.clients.table.for_each_of(worker.index, |client| {
-        // A command that waits for a key would not look at the clock.
-        if has_timeout && client.work.operation().is_some() {
+        let stalled_since = client.stalled_since.load(Ordering::Relaxed);
+        // Nothing else tells them that there is memory again, or that the wait for a key is too long.
+        if stalled_since != 0 || has_timeout && client.work.operation().is_some() {
             client.wake();
         }
-        let stalled_since = client.stalled_since.load(Ordering::Relaxed);
         let stalled = if stalled_since == 0 { 0 } else { now.saturating_sub(stalled_since) };
         if stalled > limits.output_stall.as_secs() {
             tracing::warn!(client = %client.peer, "disconnected: it does not take its replies");

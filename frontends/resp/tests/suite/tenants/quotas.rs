@@ -132,7 +132,9 @@ fn one_command_cannot_store_many_times_the_quota() {
     let value = "v".repeat(3 << 20);
     let sets = "for i = 1, 300 do redis.call('set', i, string.rep('x', 10000)) end";
     let pushes = "for i = 1, 3000 do redis.call('rpush', 'k', string.rep('x', 2000)) end";
-    let writes: [&[&str]; 7] = [
+    let far = "redis.call('set', 'a', 1) redis.pcall('setrange', 'k', 5000000, 'x')";
+    let writes: [&[&str]; 8] = [
+        &["EVAL", far, "0"],
         &["SET", "k", &value],
         &["APPEND", "k", &value],
         &["MSET", "k", &value, "l", "1"],

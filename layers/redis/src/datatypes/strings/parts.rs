@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use ferrokit_engine::{Edit, Offset, Parts, Span, Update};
 use ferrokit_protocol::refusal::{Refusal, Result};
-use ferrokit_work::{Purpose, Reservation};
+use ferrokit_work::{Purpose, Reservation, fail_with};
 use smallvec::SmallVec;
 
 use crate::algorithms::bits::span_between;
@@ -192,7 +192,7 @@ pub(crate) async fn write_string_parts<T: Send>(
         db.edit(key, &stored_spans(spans), &mut change).await?;
         let Some(growth) = unadmitted else { return answer };
         db.store().admit_write(growth.len())?;
-        memory.try_cover(Purpose::Values, COPIES_OF_GROWN * growth.end)?;
+        memory.try_cover(Purpose::Values, COPIES_OF_GROWN * growth.end).map_err(fail_with)?;
         admitted_len = growth.end;
     }
 }

@@ -58,7 +58,7 @@ impl Caches {
         index: &VectorIndex,
     ) -> &mut Cache {
         let bytes = self.bytes();
-        if bytes <= CACHED_BYTES_MAX && entries.reserve(2 * bytes).is_ok() {
+        if bytes <= CACHED_BYTES_MAX && entries.try_reserve(2 * bytes) {
             entries.release(2 * bytes);
         } else {
             self.0.clear();

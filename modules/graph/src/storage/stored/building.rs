@@ -78,7 +78,7 @@ impl StoredGraph<'_, '_> {
         let own = self.progress()?.filter(|it| it.build == build.progress.build);
         let why = "The index was dropped, or its graph was replaced, before it was complete";
         let mut progress = own.ok_or_else(|| Error::new(ErrorKind::Schema, why))?;
-        if progress == build.progress && self.reserve(build.searching.bytes()).is_ok() {
+        if progress == build.progress && self.entries.try_reserve(build.searching.bytes()) {
             self.searching = build.searching;
         }
         self.fill(size, &mut progress.gap)?;

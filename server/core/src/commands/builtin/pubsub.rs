@@ -139,11 +139,14 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) where N is the number of channels to unsubscribe.");
 }
 
-/// The messages of a script wait for its commit, and so do later ones of the same EXEC.
+/// The messages of a script or of EXEC wait for its commit. A subscriber may change its channels
+/// within EXEC, so its messages wait only behind others.
 fn publish_as(cx: &mut Context<'_>, kind: Kind) -> Outcome {
     let channel = cx.args.at(1);
     let message = cx.args.at(2);
-    let receivers = if cx.origin.is_script() || cx.session.outbox.is_some() {
+    let is_subscriber = cx.session.modes.contains(Modes::SUBSCRIBED);
+    let waits = cx.origin.is_script() || cx.origin.is_in_transaction() && !is_subscriber;
+    let receivers = if waits || cx.session.outbox.is_some() {
         cx.session.outbox.get_or_insert_default().push(kind, channel, message)?;
         cx.services.clients.pubsub.receivers(kind, channel)
     } else {

@@ -3,6 +3,8 @@
 //! Commands are checked when they are queued. EXEC runs them inside one [`Transaction`] over the
 //! keys of all commands and the watched keys.
 
+use std::sync::atomic::Ordering;
+
 use ferrokit_engine::KeyspaceId;
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
@@ -137,6 +139,7 @@ async fn exec(cx: &mut Context<'_>) -> Outcome {
         return Ok(());
     }
     prepare(services, &mut transaction);
+    let database = cx.session.keyspace;
     cx.reply.array(queue.requests.len());
     for (count, (number, request)) in (1..).zip(&queue.requests) {
         let keyspace = cx.session.keyspace;
@@ -161,7 +164,11 @@ async fn exec(cx: &mut Context<'_>) -> Outcome {
             services.store().pause().await;
         }
     }
-    commit(cx, transaction).await
+    commit(cx, transaction).await.inspect_err(|_| {
+        // The client may send the transaction again.
+        cx.session.keyspace = database;
+        cx.session.client.database.store(database.0, Ordering::Relaxed);
+    })
 }
 
 async fn lock_keys<'c>(
@@ -185,7 +192,7 @@ pub(super) fn prepare(services: &Services, transaction: &mut Transaction<'_>) {
     transaction.overlay().freeze_time(services.store().now());
 }
 
-/// Commits the transaction of EXEC or of a script, and then sends the messages of its scripts.
+/// Commits the transaction of EXEC or of a script, and then sends its messages.
 pub(super) async fn commit(cx: &mut Context<'_>, mut transaction: Transaction<'_>) -> Outcome {
     let outbox = cx.session.outbox.take();
     let library_change = cx.session.library_change.take();

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 
+use ferrokit_work::FREE_BYTES;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 
 use crate::clients::client::{Client, Ending};
@@ -18,6 +19,10 @@ use crate::workers::workspace::Workspace;
 
 /// The most bytes of requests that are read while CLIENT PAUSE delays an earlier one.
 const HELD_INPUT_BYTES_MAX: usize = 1 << 20;
+/// Further requests wait while the unsent replies exceed this part of the memory that is left.
+const UNSENT_PARTS_OF_ROOM: usize = 4;
+/// They wait no longer if the client reads nothing. It may read only once it has sent them all.
+const MEMORY_WAIT_SECS: u64 = 5;
 
 /// How an exchange ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +71,10 @@ impl Exchange<'_> {
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Exchanged> {
         if self.client.has_pushes() {
             self.client.take_pushes(&mut self.workspace.reply);
-            if self.workspace.reply.has_overflowed() {
+            // Many subscribers can all have found the same room for a message.
+            let lacks_memory = self.workspace.reply.unsent().len() > FREE_BYTES
+                && self.client.work.room_bytes() == 0;
+            if self.workspace.reply.has_overflowed() || lacks_memory {
                 self.client.end_over_limit();
             }
         }
@@ -77,14 +85,14 @@ impl Exchange<'_> {
         let unsent = self.workspace.reply.unsent().len();
         match self.purpose {
             Purpose::Drain if unsent == 0 => return Poll::Ready(Exchanged::Sent),
-            Purpose::Relieve if unsent <= self.soft_bytes => return Poll::Ready(Exchanged::Sent),
+            Purpose::Relieve if self.may_go_on(unsent) => return Poll::Ready(Exchanged::Sent),
             Purpose::Hold | Purpose::Watch if ending == Ending::Finish => {
                 return Poll::Ready(Exchanged::Ended);
             }
             Purpose::Hold | Purpose::Watch => return self.poll_end(cx),
             Purpose::Drain | Purpose::Relieve => return Poll::Pending,
             Purpose::Read if ending == Ending::Finish => return Poll::Ready(Exchanged::Ended),
-            Purpose::Read if unsent > self.soft_bytes => return Poll::Pending,
+            Purpose::Read if !self.may_go_on(unsent) => return Poll::Pending,
             Purpose::Read => {}
         }
         match self.poll_receive(cx) {
@@ -94,6 +102,19 @@ impl Exchange<'_> {
             Poll::Pending if unsent == 0 => Poll::Ready(Exchanged::Idle),
             Poll::Pending => Poll::Pending,
         }
+    }
+
+    /// Whether further requests may run. The housekeeping has a stalled connection ask again.
+    #[inline]
+    fn may_go_on(&self, unsent: usize) -> bool {
+        unsent <= self.soft_bytes && (unsent <= FREE_BYTES || !self.waits_for_memory(unsent))
+    }
+
+    fn waits_for_memory(&self, unsent: usize) -> bool {
+        let stalled_since = self.client.stalled_since.load(Ordering::Relaxed);
+        let is_overdue = stalled_since != 0
+            && self.worker.services.instance.uptime() > stalled_since + MEMORY_WAIT_SECS;
+        !is_overdue && unsent > self.client.work.room_bytes() / UNSENT_PARTS_OF_ROOM
     }
 
     /// Sends as much as the socket accepts.

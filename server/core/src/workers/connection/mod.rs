@@ -36,7 +36,6 @@ use std::task::Poll;
 use std::time::Duration;
 
 use ferrokit_redis::refusal::engine_error_text;
-use ferrokit_work::FREE_BYTES;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::spawn_local;
 
@@ -63,9 +62,6 @@ const LINGER_BYTES: usize = 1 << 20;
 const LINGER_SECS: u64 = 1;
 /// Unsent replies allowed before the client is authenticated.
 const UNSENT_BEFORE_AUTH: usize = 16 << 10;
-/// A connection runs no further requests while its unsent replies exceed this part of the memory that
-/// its tenant has left. So a client that reads slowly waits, and does not fail.
-const UNSENT_PARTS_OF_ROOM: usize = 4;
 
 struct Connection {
     /// Dropped before the socket, so that a client that sees the end is no longer listed.
@@ -496,12 +492,8 @@ impl Connection {
     }
 
     async fn exchange(&mut self, purpose: Purpose, needed: usize) -> Exchanged {
-        let mut soft_bytes = self.worker.services.limits.output_soft_bytes;
+        let soft_bytes = self.worker.services.limits.output_soft_bytes;
         let Some(workspace) = &mut self.workspace else { return Exchanged::Cut };
-        if workspace.reply.unsent().len() > FREE_BYTES {
-            let room = self.state.session.client.work.room_bytes();
-            soft_bytes = soft_bytes.min(FREE_BYTES.max(room / UNSENT_PARTS_OF_ROOM));
-        }
         if purpose == Purpose::Read {
             workspace.input.make_room(needed);
         }
