@@ -20,6 +20,10 @@ impl Counter {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
+    pub(crate) fn raise_to(&self, count: u64) {
+        self.0.fetch_max(count, Ordering::Relaxed);
+    }
+
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -85,6 +89,10 @@ pub struct WorkerStats {
     pub(crate) batched_writes: Counter,
     /// Writes that have read their pages before they locked their key.
     pub(crate) read_aheads: Counter,
+    /// The processor time that commands have taken while the latency monitor was on, and the most of
+    /// it without giving way.
+    pub(crate) slice_micros: Counter,
+    pub(crate) longest_slice_micros: Counter,
     /// Requests that other servers of the cluster have answered.
     pub forwarded: Counter,
     /// Commands in the last whole second.
@@ -183,6 +191,8 @@ impl WorkerStats {
             &self.batched_commands,
             &self.batched_writes,
             &self.read_aheads,
+            &self.slice_micros,
+            &self.longest_slice_micros,
             &self.forwarded,
         ] {
             counter.set(0);

@@ -10,6 +10,7 @@
 //! | [`slow_log`] | the last slow or large commands |
 //! | [`hot_keys`] | the keys that take the most time and traffic |
 //! | [`latency`] | events that took longer than a threshold |
+//! | [`thread_time`](mod@thread_time) | the processor time of a thread |
 
 pub mod counters;
 pub mod figures;
@@ -19,6 +20,8 @@ mod latency;
 mod meter;
 mod sample;
 pub(crate) mod slow_log;
+#[expect(unsafe_code, reason = "a system call that needs a further feature of rustix")]
+mod thread_time;
 #[cfg(feature = "opentelemetry")]
 pub(crate) mod traces;
 
@@ -29,6 +32,7 @@ pub(crate) use histogram::{Distribution, Histogram};
 pub(crate) use latency::{LatencyMonitor, Sample, Series};
 pub(crate) use meter::{Meter, TimedCalls};
 pub(crate) use slow_log::{SlowCommand, SlowLog};
+pub(crate) use thread_time::thread_time;
 
 /// The statistics of a server.
 #[derive(Default)]

@@ -4,8 +4,10 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
+use std::time::Duration;
 
 use super::BatchEnd;
+use crate::statistics::thread_time;
 use crate::tenants::usage::Work;
 use crate::workers::Worker;
 use crate::workers::desk::Desk;
@@ -19,7 +21,7 @@ pub(super) fn run(
     desk: &Desk,
 ) -> impl Future<Output = BatchEnd> {
     async move {
-        if let Poll::Ready(end) = run_one(batch.as_mut()).await {
+        if let Poll::Ready(end) = run_one(batch.as_mut(), desk).await {
             return end;
         }
         // Boxed, since it would make every connection larger.
@@ -31,8 +33,26 @@ pub(super) fn run(
 #[inline]
 fn run_one(
     mut batch: Pin<&mut impl Future<Output = BatchEnd>>,
+    desk: &Desk,
 ) -> impl Future<Output = Poll<BatchEnd>> {
-    poll_fn(move |cx| Poll::Ready(batch.as_mut().poll(cx)))
+    poll_fn(move |cx| {
+        // The two system calls would slow down short commands.
+        let is_monitored = desk.services.settings.latency_monitor_threshold.get() > 0;
+        let began = is_monitored.then(thread_time);
+        let polled = batch.as_mut().poll(cx);
+        if let Some(began) = began {
+            note_slice(desk, began);
+        }
+        Poll::Ready(polled)
+    })
+}
+
+#[cold]
+fn note_slice(desk: &Desk, began: Duration) {
+    let micros = thread_time().saturating_sub(began).as_micros();
+    let micros = u64::try_from(micros).unwrap_or(u64::MAX);
+    desk.stats().slice_micros.add(micros);
+    desk.stats().longest_slice_micros.raise_to(micros);
 }
 
 /// Finishes a batch that has begun to wait. The connection's turn counts only the last slice.
@@ -52,7 +72,7 @@ async fn run_rest(
         woken().await;
         worker.fair_share.wait_after_slice(&desk.share, time, now).await;
         slice.set(Slice { began: desk.services.monotonic(), follows_wait: true });
-        if let Poll::Ready(end) = run_one(batch.as_mut()).await {
+        if let Poll::Ready(end) = run_one(batch.as_mut(), desk).await {
             return end;
         }
     }

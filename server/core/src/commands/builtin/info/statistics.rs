@@ -89,6 +89,9 @@ pub(super) fn stats(cx: &Context<'_>, out: &mut Text) {
         };
         out.field(&format!("acl_access_denied_{name}"), count);
     }
+    out.field("total_turn_cpu_usec", sum(cx, |it| &it.slice_micros));
+    let slices = cx.services.statistics.workers.iter().map(|it| it.longest_slice_micros.get());
+    out.field("longest_turn_cpu_usec", slices.max().unwrap_or(0));
     out.field("audit_log_lost_lines", cx.services.access.audit.lost_lines());
     // Expired keys are never visible, so none of them are stale.
     out.field("expired_stale_perc", "0.00");
