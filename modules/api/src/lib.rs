@@ -120,6 +120,8 @@ pub mod host {
 /// has worked for a whole turn.
 pub mod pace {
     pub use ferrokit_redis::pace::{before, give_way, note_bytes, note_work, pause};
+    #[doc(inline)]
+    pub use ferrokit_redis::types::sort_by;
 }
 
 /// The memory of a command, and its end before its time.
@@ -129,6 +131,8 @@ pub mod pace {
 /// await before its first commit, and the client then gets an error. Work in several commits calls
 /// [`begin_step`](work::begin_step) between them. Outside a server, nothing is limited or stopped.
 pub mod work {
+    #[doc(inline)]
+    pub use ferrokit_redis::types::Holding;
     pub use ferrokit_work::{
         Purpose, Reservation, Stop, Turn, begin_step, bytes_to_hold, check, large_turn,
     };

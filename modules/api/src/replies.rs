@@ -1,6 +1,37 @@
 //! Forms of replies that Redis' modules use, beside those of [`Reply`].
 
+use crate::pace::give_way;
+use crate::work::Holding;
 use crate::{Protocol, Reply};
+
+/// What [`each`] writes between two pauses, and what an item costs beside its bytes.
+const BYTES_PER_TURN: usize = 64 << 10;
+const BYTES_PER_ITEM: usize = 128;
+
+/// Writes the items of a result that may be large, without a header. It keeps their memory reserved,
+/// gives way, and ends when the reply has overflowed. `len_of` tells the bytes that an item owns.
+pub async fn each<T>(
+    reply: &mut Reply,
+    items: Vec<T>,
+    len_of: fn(&T) -> usize,
+    mut write: impl FnMut(&mut Reply, &T),
+) {
+    let mut memory = Holding::default();
+    // A command that has committed must not fail.
+    memory.note(items.capacity() * size_of::<T>() + items.iter().map(len_of).sum::<usize>());
+    let mut spent = 0;
+    for item in items {
+        if reply.has_overflowed() {
+            return;
+        }
+        write(reply, &item);
+        spent += BYTES_PER_ITEM + len_of(&item);
+        if spent >= BYTES_PER_TURN {
+            spent = 0;
+            give_way().await;
+        }
+    }
+}
 
 /// A boolean, which RESP2 sends as an integer.
 #[inline]

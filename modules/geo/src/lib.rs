@@ -11,7 +11,7 @@ use ferrokit_module::Arity::{self, AtLeast};
 use ferrokit_module::builtin::AddConditions;
 use ferrokit_module::geo::{Center, Found, NO_SUCH_MEMBER, Position};
 use ferrokit_module::{
-    Access, Call, Categories, Declaration, Flags, Keys, Module, Outcome, Refusal, Reply,
+    Access, Call, Categories, Declaration, Flags, Keys, Module, Outcome, Refusal, Reply, replies,
 };
 use smallvec::SmallVec;
 
@@ -214,7 +214,8 @@ async fn search(call: &mut Call<'_>, form: Form, store: Store) -> Outcome {
     } else {
         let found = call.db.geo_search_within(key, search, polygon).await?;
         call.reply.array(found.len());
-        found.iter().for_each(|found| write_found(call.reply, found, &request));
+        let write = |reply: &mut Reply, found: &Found| write_found(reply, found, &request);
+        replies::each(call.reply, found, |found| found.member.len(), write).await;
     }
     Ok(())
 }

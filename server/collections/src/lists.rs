@@ -1,7 +1,7 @@
 //! Lists: LPUSH, LPOP, LRANGE, BLMOVE and others.
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
-use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
+use ferrokit_module::{Access, Categories, Flags, Keys, Outcome, replies};
 use ferrokit_redis::End::{self, Back, Front};
 use ferrokit_redis::lists::ListSearch;
 use ferrokit_redis::{Awaited, Refusal, Type};
@@ -280,7 +280,7 @@ async fn try_multi_pop(cx: &mut Context<'_>, pop: &MultiPop<'_>) -> Result<bool,
     cx.reply.array(2);
     cx.reply.bulk(pop.keys[index]);
     cx.reply.array(elements.len());
-    elements.iter().for_each(|element| cx.reply.bulk(element));
+    replies::each(cx.reply, elements, Vec::len, |reply, element| reply.bulk(element)).await;
     Ok(true)
 }
 
@@ -409,6 +409,6 @@ async fn position(cx: &mut Context<'_>) -> Outcome {
     } else if found.is_empty() {
         cx.reply.null();
     }
-    found.into_iter().for_each(|index| cx.reply.count(index));
+    replies::each(cx.reply, found, |_| 0, |reply, index| reply.count(*index)).await;
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Sets: SADD, SMEMBERS, SPOP, SINTER and others.
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
-use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
+use ferrokit_module::{Access, Categories, Flags, Keys, Outcome, replies};
 use ferrokit_redis::sets::SetOperation::{self, Difference, Intersection, Union};
 use ferrokit_redis::{Refusal, Type};
 use ferrokit_server_core::commands::builtin::scan::ElementScan;
@@ -245,7 +245,7 @@ async fn move_member(cx: &mut Context<'_>) -> Outcome {
 async fn combine(cx: &mut Context<'_>, operation: SetOperation) -> Outcome {
     let members = cx.db.set_combine(operation, &cx.rest(1), usize::MAX).await?;
     cx.reply.set(members.len());
-    members.iter().for_each(|member| cx.reply.bulk(member));
+    replies::each(cx.reply, members, Vec::len, |reply, member| reply.bulk(member)).await;
     Ok(())
 }
 

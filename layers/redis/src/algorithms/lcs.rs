@@ -2,11 +2,19 @@
 
 use ferrokit_protocol::refusal::{Refusal, Result};
 
+use super::paced::at_once;
+use crate::extensions::holding::Holding;
+
 const TOO_LARGE: Refusal =
     Refusal::text("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len");
 /// Redis needs this many bytes for each pair of bytes. Its memory limit applies here too, although
 /// this algorithm needs less.
 const REDIS_CELL_BYTES: u64 = 4;
+const CELLS_PER_TURN: usize = 32 << 10;
+/// What a step costs beside its cells.
+const CELLS_PER_STEP: usize = 4;
+
+type Pacer = ferrokit_primitives::pace::Pacer<CELLS_PER_TURN, CELLS_PER_STEP>;
 
 /// A range of equal bytes in both strings. Both ends are included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,10 +53,19 @@ fn is_within(a: usize, b: usize, bytes_max: u64) -> bool {
 /// # Errors
 /// A table of four bytes for each pair of bytes would not fit in `bytes_max`.
 pub fn common_length(a: &[u8], b: &[u8], bytes_max: u64) -> Result<usize> {
+    at_once(common_length_paced(a, b, bytes_max))
+}
+
+/// Like [`common_length`], but it gives way to other tasks.
+///
+/// # Errors
+/// The same, or the server has no memory for the command.
+pub async fn common_length_paced(a: &[u8], b: &[u8], bytes_max: u64) -> Result<usize> {
     if !is_within(a.len(), b.len(), bytes_max) {
         return Err(TOO_LARGE);
     }
-    Ok(fill(a, b, |_, _| {}))
+    let _memory = Holding::of(bytes_to_fill(a, b))?;
+    Ok(fill(a, b, |_, _| {}).await)
 }
 
 /// The longest common subsequence. If there are several, it is the one that Redis returns.
@@ -56,47 +73,90 @@ pub fn common_length(a: &[u8], b: &[u8], bytes_max: u64) -> Result<usize> {
 /// # Errors
 /// A table of four bytes for each pair of bytes would not fit in `bytes_max`.
 pub fn longest_common_subsequence(a: &[u8], b: &[u8], bytes_max: u64) -> Result<Common> {
+    at_once(longest_common_subsequence_paced(a, b, bytes_max))
+}
+
+/// Like [`longest_common_subsequence`], but it gives way to other tasks.
+///
+/// # Errors
+/// The same, or the server has no memory for the command.
+pub async fn longest_common_subsequence_paced(
+    a: &[u8],
+    b: &[u8],
+    bytes_max: u64,
+) -> Result<Common> {
     if !is_within(a.len(), b.len(), bytes_max) {
         return Err(TOO_LARGE);
     }
+    let _memory = Holding::of(bytes_to_fill(a, b) + a.len() * b.len() / 8)?;
     let mut goes_up = Bits::new(a.len() * b.len());
-    let len = fill(a, b, |row, column| goes_up.set(row * b.len() + column));
-    Ok(walk_back(a, b, len, &goes_up))
+    let len = fill(a, b, |row, column| goes_up.set(row * b.len() + column)).await;
+    Ok(walk_back(a, b, len, &goes_up).await)
+}
+
+/// The two strings, and a row of the table.
+fn bytes_to_fill(a: &[u8], b: &[u8]) -> usize {
+    a.len() + b.len() + b.len() * size_of::<u32>()
 }
 
 /// Fills the table of lengths row by row, keeps only the last row, and returns the last length.
 /// Calls `goes_up` for each pair of different bytes where the row above has a greater length than
 /// the column before.
-fn fill(a: &[u8], b: &[u8], mut goes_up: impl FnMut(usize, usize)) -> usize {
+async fn fill(a: &[u8], b: &[u8], mut goes_up: impl FnMut(usize, usize)) -> usize {
     // `lengths[j]` is the result for the prefix of `a` so far and the first `j + 1` bytes of `b`.
     let mut lengths = vec![0_u32; b.len()];
-    for (row, byte) in a.iter().enumerate() {
-        let mut left = 0;
-        let mut above_left = 0;
-        for (column, (other, length)) in b.iter().zip(&mut lengths).enumerate() {
-            let above = *length;
-            if byte == other {
-                *length = above_left + 1;
-            } else if above > left {
-                goes_up(row, column);
-            } else {
-                *length = left;
-            }
-            above_left = above;
-            left = *length;
+    let mut pacer = Pacer::default();
+    for (row, &byte) in a.iter().enumerate() {
+        let mut before = Neighbours::default();
+        for start in (0..b.len().max(1)).step_by(CELLS_PER_TURN) {
+            let end = b.len().min(start + CELLS_PER_TURN);
+            let goes_up = |offset| goes_up(row, start + offset);
+            before = fill_cells(byte, &b[start..end], &mut lengths[start..end], before, goes_up);
+            pacer.spend(end - start).await;
         }
     }
     lengths.last().map_or(0, |length| *length as usize)
 }
 
+/// The lengths in the column before a cell.
+#[derive(Clone, Copy, Default)]
+struct Neighbours {
+    left: u32,
+    above_left: u32,
+}
+
+/// Fills a part of the row of `byte`, and returns the neighbours of the next cell.
+fn fill_cells(
+    byte: u8,
+    others: &[u8],
+    lengths: &mut [u32],
+    mut before: Neighbours,
+    mut goes_up: impl FnMut(usize),
+) -> Neighbours {
+    for (offset, (&other, length)) in others.iter().zip(lengths).enumerate() {
+        let above = *length;
+        if byte == other {
+            *length = before.above_left + 1;
+        } else if above > before.left {
+            goes_up(offset);
+        } else {
+            *length = before.left;
+        }
+        before = Neighbours { left: *length, above_left: above };
+    }
+    before
+}
+
 /// Collects the sequence and its matches from the end of the table.
-fn walk_back(a: &[u8], b: &[u8], len: usize, goes_up: &Bits) -> Common {
+async fn walk_back(a: &[u8], b: &[u8], len: usize, goes_up: &Bits) -> Common {
     let mut bytes = Vec::with_capacity(len);
     let mut matches = Vec::new();
     let mut current: Option<Match> = None;
     let mut i = a.len();
     let mut j = b.len();
+    let mut pacer = Pacer::default();
     while i > 0 && j > 0 {
+        pacer.spend(1).await;
         let row = i - 1;
         let column = j - 1;
         if a[row] == b[column] {
@@ -161,6 +221,13 @@ mod tests {
             common("xaybzc", "aabbcc"),
             ("abc".into(), vec![[5, 5, 5, 5], [3, 3, 2, 2], [1, 1, 0, 0]])
         );
+    }
+
+    #[test]
+    fn a_row_goes_on_behind_a_pause() {
+        let long = format!("a{}bcd", "-".repeat(CELLS_PER_TURN - 2));
+        let last = CELLS_PER_TURN + 1;
+        assert_eq!(common("abcd", &long), ("abcd".into(), vec![[1, 3, last - 2, last], [0; 4]]));
     }
 
     #[test]

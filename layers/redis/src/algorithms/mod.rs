@@ -6,3 +6,4 @@ pub mod decimal;
 pub mod glob;
 pub mod hyperloglog;
 pub mod lcs;
+pub(crate) mod paced;

@@ -7,10 +7,11 @@ use ferrokit_engine::{
 use ferrokit_protocol::refusal::{Refusal, Result, unless_damaged};
 
 use super::kept_feeds::KeptFeeds;
-use crate::algorithms::glob;
+use crate::algorithms::{glob, paced};
 use crate::concurrency::Boxed;
 use crate::concurrency::pace::{give_way, note_work};
 use crate::db::Db;
+use crate::extensions::holding::Holding;
 use crate::layout::keyspaces::is_database;
 use crate::write_path::transaction::KeySet;
 use crate::write_path::{Committed, SweepStep, Write};
@@ -219,12 +220,13 @@ impl Db<'_> {
     ) -> Result<Option<Keys>> {
         let mut keys: Vec<Box<[u8]>> = Vec::new();
         let mut bytes: usize = 0;
+        let mut memory = Holding::default();
         let mut cursor = Some(SweepCursor::start());
         while let Some(from) = cursor {
             let mut visit = |key: &[u8], _: Entry<'_>| {
                 if bytes <= bytes_max && is_wanted(key) {
                     bytes += key.len() + size_of::<Box<[u8]>>();
-                    keys.push(key.into());
+                    keys.push(memory.copy(key).into());
                 }
             };
             cursor = self.sweep_keys(&from, SWEEP_BUDGET, &mut visit).await?.next;
@@ -234,7 +236,7 @@ impl Db<'_> {
             give_way().await;
         }
         // A sweep can visit a key twice while the engine's index grows.
-        keys.sort_unstable();
+        paced::sort_by(&mut keys, Ord::cmp).await?;
         keys.dedup();
         Ok(Some(keys))
     }

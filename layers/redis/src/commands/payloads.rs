@@ -6,17 +6,20 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 use crate::collection::Peeked;
 use crate::concurrency::Boxed;
 use crate::datatypes::hashes::transfer::LiveFields;
-use crate::datatypes::streams;
+use crate::datatypes::streams::{self, StreamEntry};
 use crate::db::Db;
 use crate::dump::expiring_fields::FieldWriter;
 use crate::dump::filling::add_elements;
-use crate::dump::{self, Contents, Dialect, Payload, contents_of};
+use crate::dump::{self, Budget, Contents, Dialect, Payload};
+use crate::extensions::holding::Holding;
 use crate::extensions::types::{self, AnyContents};
 use crate::layout::kind::Kind;
 use crate::layout::type_name::KeyType;
 use crate::layout::value::{Type, encode_string};
 use crate::listeners::events::Event;
 
+/// A payload is about as long as its value, and lies in a buffer that grows by doubling.
+const RESERVED_PER_BYTE: usize = 2;
 const RESTORE: Event = Event::generic("restore");
 pub(crate) const TOO_LARGE: Refusal =
     Refusal::text("ERR an entry of the stream is too large for a payload");
@@ -86,7 +89,8 @@ impl Db<'_> {
         payload: &[u8],
         options: &RestoreOptions,
     ) -> Result<bool> {
-        let payload = Payload::parse(payload, self.store.string_bytes_max())?;
+        let mut budget = Budget::reserving(payload.len(), self.store.string_bytes_max());
+        let payload = Payload::parse(payload, &mut budget).await?;
         if let Payload::Module(reader) = &payload {
             self.store.types().for_payload(reader)?;
         }
@@ -172,29 +176,32 @@ fn kind_of(payload: &Payload<'_>) -> Option<Kind> {
 /// `None` for a hash whose fields have all expired.
 fn payload_of(value: Peeked<'_>, dialect: Dialect) -> Boxed<'_, Option<Vec<u8>>> {
     Box::pin(async move {
-        let contents = match value {
-            Peeked::String(string) => Contents::String(string),
-            Peeked::Collection(mut collection) => match collection.kind() {
-                Kind::Builtin(Type::Stream) => {
-                    let (contents, additions) = streams::export_whole(&mut collection).await?;
-                    return dump::write_stream(contents, additions, dialect)
-                        .ok_or(TOO_LARGE)
-                        .map(Some);
-                }
-                Kind::Array => return dump::array::payload(&mut collection).await.map(Some),
-                Kind::Builtin(kind) => match LiveFields::of(&mut collection).await? {
-                    None => contents_of(&mut collection, kind).await?,
-                    Some(fields) if fields.len == 0 => return Ok(None),
-                    Some(fields) => {
-                        return FieldWriter { dialect, fields }
-                            .payload(&mut collection)
-                            .await
-                            .map(Some);
-                    }
-                },
-                Kind::Module(name) => return types::dump(collection, name).await.map(Some),
-            },
+        let mut collection = match value {
+            Peeked::String(string) => {
+                let _memory = Holding::of((1 + RESERVED_PER_BYTE) * string.len())?;
+                return Ok(Some(dump::write_string(&string, true)));
+            }
+            Peeked::Collection(collection) => collection,
         };
-        dump::write(&contents).ok_or(TOO_LARGE).map(Some)
+        let kind = match collection.kind() {
+            // Its writer has a reservation of its own.
+            Kind::Module(name) => return types::dump(collection, name).await.map(Some),
+            kind => kind,
+        };
+        let mut memory = Holding::of(RESERVED_PER_BYTE * collection.stored_bytes())?;
+        let payload = match kind {
+            Kind::Builtin(Type::Stream) => {
+                let (contents, additions) = streams::export_whole(&mut collection).await?;
+                memory.add(contents.entries.iter().map(StreamEntry::held_bytes).sum())?;
+                dump::write_stream(contents, additions, dialect).ok_or(TOO_LARGE)?
+            }
+            Kind::Builtin(kind) => match LiveFields::of(&mut collection).await? {
+                None => dump::plain_payload(&mut collection, kind).await?,
+                Some(fields) if fields.len == 0 => return Ok(None),
+                Some(fields) => FieldWriter { dialect, fields }.payload(&mut collection).await?,
+            },
+            _ => dump::array::payload(&mut collection).await?,
+        };
+        Ok(Some(payload))
     })
 }

@@ -9,10 +9,12 @@ use std::ops::ControlFlow;
 use ferrokit_protocol::refusal::{Refusal, RefusalKind, Result};
 use ferrokit_protocol::score::parse_sort_weight;
 
+use crate::algorithms::paced;
 use crate::collection::scored::{self, window};
 use crate::collection::{ADDED_AT_ONCE, Deque, End};
 use crate::datatypes::lists;
 use crate::db::Db;
+use crate::extensions::holding::Holding;
 use crate::layout::element::Element;
 use crate::layout::value::Type;
 use crate::listeners::events::{Event, EventClass};
@@ -77,7 +79,8 @@ impl Db<'_> {
         let locked = options.keys(self, &[key]);
         let mut scope = self.begin(locked).await;
         let mut db = self.within(&mut scope);
-        let outcome = match select(&mut db, key, options).await {
+        let mut memory = Holding::default();
+        let outcome = match select(&mut db, key, options, &mut memory).await {
             Ok(elements) => visit_results(&mut db, &elements, options, visit).await,
             Err(refusal) => Err(refusal),
         };
@@ -98,12 +101,14 @@ impl Db<'_> {
         let locked = options.keys(self, &[key, destination]);
         let mut scope = self.begin(locked).await;
         let mut db = self.within(&mut scope);
-        let elements = select(&mut db, key, &options).await?;
+        let mut memory = Holding::default();
+        let elements = select(&mut db, key, &options, &mut memory).await?;
         let mut list = db.replace_collection(destination, Type::List).await?;
         for elements in elements.chunks(ADDED_AT_ONCE) {
             let mut values = Vec::new();
+            let mut of_values = Holding::default();
             let mut keep = |value: Option<&[u8]>| {
-                values.push(value.unwrap_or_default().to_vec());
+                values.push(of_values.copy(value.unwrap_or_default()));
                 ControlFlow::Continue(())
             };
             visit_results(list.db(), elements, &options, &mut keep).await?;
@@ -146,21 +151,26 @@ async fn visit_results(
 }
 
 /// Returns the elements within the limits, in their final order.
-async fn select(db: &mut Db<'_>, key: &[u8], options: &SortOptions<'_>) -> Result<Vec<Vec<u8>>> {
+async fn select(
+    db: &mut Db<'_>,
+    key: &[u8],
+    options: &SortOptions<'_>,
+    memory: &mut Holding,
+) -> Result<Vec<Vec<u8>>> {
     let kind = db.key_info(key).await?.and_then(|info| info.kind);
     let skipped = options.skipped;
     let count = options.count_max.unwrap_or(usize::MAX);
     let mut elements = Vec::new();
     if kind == Some(Type::Set) {
-        db.set_scan(key, 0, usize::MAX, &mut |member| elements.push(member.to_vec())).await?;
+        db.set_scan(key, 0, usize::MAX, &mut |member| elements.push(memory.copy(member))).await?;
     } else if options.by == SortBy::Nothing {
         let from = if options.is_descending { End::Back } else { End::Front };
-        return read_sequence(db, key, kind, from, skipped, count).await;
+        return read_sequence(db, key, kind, from, skipped, count, memory).await;
     } else {
-        elements = read_sequence(db, key, kind, End::Front, 0, usize::MAX).await?;
+        elements = read_sequence(db, key, kind, End::Front, 0, usize::MAX, memory).await?;
     }
     if options.by != SortBy::Nothing || options.is_deterministic {
-        elements = put_in_order(db, elements, options).await?;
+        elements = put_in_order(db, elements, options, memory).await?;
     }
     Ok(elements.into_iter().skip(skipped).take(count).collect())
 }
@@ -173,17 +183,19 @@ async fn read_sequence(
     from: End,
     skipped: usize,
     count: usize,
+    memory: &mut Holding,
 ) -> Result<Vec<Vec<u8>>> {
     let mut elements = Vec::new();
     if kind == Some(Type::SortedSet) {
         let mut set = db.read_collection(key, Type::SortedSet).await?;
         let ranks = window(0..scored::len(&set), from, skipped, count);
-        scored::visit_ranks(&mut set, ranks, from, &mut |it, _| elements.push(it.to_vec())).await?;
+        let mut keep = |member: &[u8], _: f64| elements.push(memory.copy(member));
+        scored::visit_ranks(&mut set, ranks, from, &mut keep).await?;
     } else {
         let mut list = db.read_collection(key, Type::List).await?;
         let ranks = window(0..Deque::len(&list), from, skipped, count);
         let mut keep = |element: Element<'_>| {
-            elements.push(element.value.to_vec());
+            elements.push(memory.copy(element.value));
             ControlFlow::Continue(())
         };
         Deque::visit(&mut list, ranks, from, &mut keep).await?;
@@ -210,14 +222,18 @@ async fn put_in_order(
     db: &mut Db<'_>,
     elements: Vec<Vec<u8>>,
     options: &SortOptions<'_>,
+    memory: &mut Holding,
 ) -> Result<Vec<Vec<u8>>> {
+    memory.add(elements.len() * size_of::<(Weight, Vec<u8>)>())?;
     let mut weighted = Vec::with_capacity(elements.len());
     for element in elements {
         let weight = match (options.by, options.is_alphabetic) {
             (SortBy::Nothing, _) | (SortBy::Element, true) => Weight::Number(0),
             (SortBy::Element, false) => Weight::parse(&element)?,
             (SortBy::Pattern(pattern), true) => {
-                Weight::Bytes(look_up(db, pattern, &element).await?)
+                let value = look_up(db, pattern, &element).await?;
+                memory.add(value.as_ref().map_or(0, Vec::len))?;
+                Weight::Bytes(value)
             }
             (SortBy::Pattern(pattern), false) => {
                 Weight::parse(&look_up(db, pattern, &element).await?.unwrap_or_default())?
@@ -226,10 +242,11 @@ async fn put_in_order(
         weighted.push((weight, element));
         db.store.pause().await;
     }
-    weighted.sort_by(|a, b| {
+    let compare = |a: &(Weight, Vec<u8>), b: &(Weight, Vec<u8>)| {
         let order = if matches!(a.0, Weight::Number(_)) { a.cmp(b) } else { a.0.cmp(&b.0) };
         if options.is_descending { order.reverse() } else { order }
-    });
+    };
+    paced::sort_by(&mut weighted, compare).await?;
     Ok(weighted.into_iter().map(|(_, element)| element).collect())
 }
 

@@ -65,6 +65,7 @@ impl Store {
         key: &[u8],
         tally: &mut Tally,
     ) -> Result<()> {
+        self.pause().await;
         let Place::Vacant(place) = list.keys.entry((keyspace, key.into())) else { return Ok(()) };
         let locked = Transaction::begin(self, KeySet::of([(keyspace, key)])).await;
         let mut db = self.db(keyspace, ClientId::default(), tally);

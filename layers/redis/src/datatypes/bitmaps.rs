@@ -14,7 +14,9 @@ use crate::algorithms::bits::{
     self, BitOperation, BitRange, BitSelection, BitsError, Combination, FieldProgram, Selection,
     Written,
 };
+use crate::concurrency::pace::note_bytes;
 use crate::db::{Db, ManyVisitor};
+use crate::extensions::holding::Holding;
 use crate::layout::type_name::KeyType;
 use crate::layout::value::StringWriter;
 use crate::listeners::events::Event;
@@ -22,6 +24,8 @@ use crate::listeners::events::Event;
 const SET_BIT: Event = Event::string("setbit");
 /// A BITFIELD with fields in more places than these reads all bytes between them.
 const FIELD_SPANS_MAX: usize = 256;
+/// BITOP holds a source, up to two strings of bits, and then the stored form of its result.
+const COPIES_OF_RESULT: usize = 3;
 
 /// The result of BITOP over the sources so far.
 enum BitResult {
@@ -34,6 +38,8 @@ struct BitOpVisitor {
     result: BitResult,
     /// The first key that holds another type than a string.
     refused_at: Option<usize>,
+    /// The error is a lack of memory, after which the result is incomplete.
+    memory: Result<Holding>,
 }
 
 impl ManyVisitor for BitOpVisitor {
@@ -48,6 +54,12 @@ impl ManyVisitor for BitOpVisitor {
     }
 
     fn visit(&mut self, index: usize, entry: Entry<'_>) {
+        let Ok(memory) = &mut self.memory else { return };
+        if let Err(refusal) = memory.raise_to(COPIES_OF_RESULT * entry.value.len()) {
+            self.memory = Err(refusal);
+            return;
+        }
+        note_bytes(entry.value.len());
         match (StringEntry::of(entry), &mut self.result) {
             (Ok(string), BitResult::Combined(_, combination)) => combination.add(string.bytes),
             (Ok(string), BitResult::Selected(selection)) => selection.add(index, string.bytes),
@@ -166,8 +178,10 @@ impl Db<'_> {
         let keys = sources.iter().copied().chain([destination]);
         let mut scope = self.begin(self.key_set(keys)).await;
         let mut db = self.within(&mut scope);
-        let mut combining = BitOpVisitor { result, refused_at: None };
+        let mut combining =
+            BitOpVisitor { result, refused_at: None, memory: Ok(Holding::default()) };
         let found = db.look_up_many(sources, &mut combining).await?;
+        let _memory = combining.memory?;
         if combining.refused_at.is_some() {
             // The commit also sends the notifications of missed keys.
             self.commit(scope).await?;

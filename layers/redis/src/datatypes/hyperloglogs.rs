@@ -6,11 +6,14 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::strings::{Edit, StringEntry};
 use crate::algorithms::hyperloglog::{Encoding, HyperLogLog, Union, View};
+use crate::concurrency::pace::note_work;
 use crate::db::{Counting, Db, Intent, ManyVisitor};
 use crate::listeners::events::Event;
 
 const PF_ADD: Event = Event::string("pfadd");
 const RAISING: &Intent = &Intent::counting(Counting::Registers);
+/// Reading the registers of a sketch takes as long as so many operations on small values.
+const WORK_PER_SKETCH: usize = 32;
 
 /// Unites the visited HyperLogLogs. The first refusal in the order of the keys counts.
 #[derive(Default)]
@@ -31,6 +34,7 @@ impl ManyVisitor for UnionVisitor {
     }
 
     fn visit(&mut self, index: usize, entry: Entry<'_>) {
+        note_work(WORK_PER_SKETCH);
         let added = StringEntry::of(entry).and_then(|string| Ok(self.union.add(string.bytes)?));
         if let Err(refusal) = added
             && self.refused.as_ref().is_none_or(|(first, _)| index < *first)

@@ -7,17 +7,20 @@ use ferrokit_primitives::sort;
 use ferrokit_protocol::refusal::Result;
 
 use super::sets::SetOperation;
-use super::sorted_sets::{Combination, InputScores, Scored};
+use super::sorted_sets::{Combination, InputScores, Scored, bytes_of_members};
 use crate::collection::Collection;
 use crate::collection::scored::{self, VisitScored};
 use crate::collection::sections::MEMBERS;
 use crate::db::Db;
+use crate::extensions::holding::Holding;
 use crate::layout::value::Type;
 
 /// Members that are read from an input at a time.
 const READ_AT_ONCE: usize = 512;
 /// The memory that a member of a batch takes beside its bytes.
 const MEMBER_OVERHEAD_BYTES: usize = 64;
+/// What a member takes in a hash table, while that has grown and its old buckets still exist.
+pub(crate) const TABLE_BYTES_PER_MEMBER: usize = 96;
 /// Reading this many members in a row costs about as much as looking one up.
 const READS_PER_LOOKUP: usize = 8;
 /// So does reading this many bytes, beside those of the member that is looked up.
@@ -33,6 +36,8 @@ pub(crate) struct SetInputs<'a> {
     /// Where the next batch begins.
     next_input: usize,
     cursor: u64,
+    /// That of the last result or batch.
+    pub(crate) memory: Holding,
 }
 
 #[derive(Clone, Copy)]
@@ -74,7 +79,16 @@ impl<'a> SetInputs<'a> {
         let sources = inputs.iter().take(if is_union { usize::MAX } else { 1 });
         let result_bytes = sources.map(|input| input.bytes).sum();
         let batch_bytes = db.store.bytes_to_hold(result_bytes);
-        Ok(Self { combination, inputs, result_bytes, batch_bytes, next_input: 0, cursor: 0 })
+        let memory = Holding::default();
+        Ok(Self {
+            combination,
+            inputs,
+            result_bytes,
+            batch_bytes,
+            next_input: 0,
+            cursor: 0,
+            memory,
+        })
     }
 
     pub(crate) fn scored_by(mut self, scores: InputScores) -> Self {
@@ -105,11 +119,13 @@ impl<'a> SetInputs<'a> {
 
     /// Returns an intersection or a difference. It may stop when it has `enough` members.
     pub(crate) async fn collect(&mut self, db: &mut Db<'_>, enough: usize) -> Result<Vec<Scored>> {
+        self.memory = Holding::default();
         let mut members = Vec::new();
         while members.len() < enough
-            && let Some(mut batch) = self.next_batch(db, enough - members.len()).await?
+            && let Some(mut batch) = self.read_batch(db, enough - members.len()).await?
         {
-            members.append(&mut batch);
+            // Most results are one batch, which then needs no second list.
+            if members.is_empty() { members = batch } else { members.append(&mut batch) }
         }
         Ok(members)
     }
@@ -121,6 +137,11 @@ impl<'a> SetInputs<'a> {
         db: &mut Db<'_>,
         enough: usize,
     ) -> Result<Option<Vec<Scored>>> {
+        self.memory = Holding::default();
+        self.read_batch(db, enough).await
+    }
+
+    async fn read_batch(&mut self, db: &mut Db<'_>, enough: usize) -> Result<Option<Vec<Scored>>> {
         let operation = self.combination.operation;
         let has_more = self.next_input == 0 || operation == SetOperation::Union;
         let Some(&input) = self.inputs.get(self.next_input).filter(|_| has_more) else {
@@ -130,12 +151,15 @@ impl<'a> SetInputs<'a> {
         let mut bytes = 0;
         loop {
             let mut members = Vec::new();
-            let mut keep = |member: &[u8], score: f64| members.push((member.to_vec(), score));
+            let mut of_step = Holding::default();
+            let mut keep = |member: &[u8], score: f64| members.push((of_step.copy(member), score));
             self.cursor = input.scan(db, self.cursor, READ_AT_ONCE, &mut keep).await?;
             if operation == SetOperation::Intersection {
                 members = self.intersect(db, members).await?;
             }
             bytes += members.iter().map(|it| it.0.len() + MEMBER_OVERHEAD_BYTES).sum::<usize>();
+            drop(of_step);
+            self.memory.add(bytes_of_members(&members))?;
             batch.append(&mut members);
             db.store.pause().await;
             if self.cursor == 0 || bytes > self.batch_bytes || batch.len() >= enough {
@@ -186,7 +210,12 @@ impl<'a> SetInputs<'a> {
     /// searched, whichever is cheaper. So it costs no more than its length, and its long members
     /// are not read for the sake of a few short ones.
     async fn subtract(&self, db: &mut Db<'_>, members: &[Scored]) -> Result<Vec<bool>> {
-        let mut left: HashSet<&[u8]> = members.iter().map(|(member, _)| &member[..]).collect();
+        let _table = Holding::of(members.len() * TABLE_BYTES_PER_MEMBER)?;
+        let mut left = HashSet::<&[u8]>::with_capacity(members.len());
+        for (member, _) in members {
+            left.insert(member);
+            db.store.pause().await;
+        }
         let bytes: usize = left.iter().map(|member| member.len()).sum();
         let lookup_bytes = BYTES_PER_LOOKUP + bytes / left.len().max(1);
         for input in self.inputs[1..].iter().filter(|input| input.len > 0) {
@@ -208,7 +237,12 @@ impl<'a> SetInputs<'a> {
             }
             db.store.pause().await;
         }
-        Ok(members.iter().map(|(member, _)| left.contains(&member[..])).collect())
+        let mut are_left = Vec::with_capacity(members.len());
+        for (member, _) in members {
+            are_left.push(left.contains(&member[..]));
+            db.store.pause().await;
+        }
+        Ok(are_left)
     }
 }
 

@@ -6,12 +6,13 @@ use std::ops::ControlFlow;
 use ferrokit_protocol::integer::parse_integer;
 use ferrokit_protocol::refusal::Result;
 
-use super::set_inputs::SetInputs;
+use super::set_inputs::{SetInputs, TABLE_BYTES_PER_MEMBER};
 use super::sorted_sets::Combination;
 use crate::collection::sections::MEMBERS;
 use crate::collection::{ADDED_AT_ONCE, Collection};
 use crate::concurrency::Boxed;
 use crate::db::{Db, VisitBytes};
+use crate::extensions::holding::Holding;
 use crate::layout::changes::Item;
 use crate::layout::header::Encoding;
 use crate::layout::value::Type;
@@ -209,15 +210,20 @@ async fn combine(
     }
 }
 
-async fn unite(db: &mut Db<'_>, inputs: &SetInputs<'_>) -> Result<Vec<Vec<u8>>> {
+async fn unite(db: &mut Db<'_>, inputs: &mut SetInputs<'_>) -> Result<Vec<Vec<u8>>> {
+    let mut memory = Holding::default();
     let mut members = Vec::new();
     let mut seen = HashSet::new();
     let mut keep = |member: &[u8], _: f64| {
-        if inputs.is_one_set() || seen.insert(member.to_vec()) {
-            members.push(member.to_vec());
+        if inputs.is_one_set() {
+            members.push(memory.copy(member));
+        } else if seen.insert(member.to_vec()) {
+            memory.note(member.len() + TABLE_BYTES_PER_MEMBER);
+            members.push(memory.copy(member));
         }
     };
     inputs.for_each(db, &mut keep).await?;
+    inputs.memory = memory;
     // Programs have come to rely on the order of a small set of integers.
     if !db.store.exceeds(EncodingLimit::IntsetEntries, members.len())
         && members.iter().all(|member| parse_integer(member).is_some())

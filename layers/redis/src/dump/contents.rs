@@ -101,47 +101,65 @@ impl Strings {
     }
 
     #[inline]
-    fn at(&self, index: usize) -> &[u8] {
+    pub(super) fn at(&self, index: usize) -> &[u8] {
         let start = index.checked_sub(1).map_or(0, |before| self.ends[before]);
         &self.bytes[start..self.ends[index]]
     }
 }
 
 pub(crate) async fn contents_of(collection: &mut Collection<'_>, kind: Type) -> Result<Contents> {
+    if kind == Type::Stream {
+        return streams::export(collection).await.map(Contents::Stream);
+    }
     let mut strings = Strings::default();
+    let mut scores = Vec::new();
+    let mut keep = |string: &[u8], score: Option<f64>| {
+        strings.push(string);
+        scores.extend(score);
+    };
+    for_each_string(collection, kind, &mut keep).await?;
+    Ok(match kind {
+        Type::List => Contents::List(strings),
+        Type::Set => Contents::Set(strings),
+        Type::Hash => Contents::Hash(strings),
+        _ => Contents::SortedSet(strings, scores),
+    })
+}
+
+/// Receives a string, with its score if it is a member of a sorted set.
+type VisitString<'a> = dyn FnMut(&[u8], Option<f64>) + Send + 'a;
+
+/// Visits a list, a set, a hash or a sorted set. Each field of a hash is followed by its value.
+pub(super) async fn for_each_string(
+    collection: &mut Collection<'_>,
+    kind: Type,
+    visit: &mut VisitString<'_>,
+) -> Result<()> {
     match kind {
-        Type::String => Err(Refusal::WRONG_TYPE),
+        Type::String | Type::Stream => return Err(Refusal::WRONG_TYPE),
         Type::List => {
             let ranks = 0..Deque::len(collection);
-            let mut keep = |element: Element<'_>| {
-                strings.push(element.value);
+            let mut pass = |element: Element<'_>| {
+                visit(element.value, None);
                 ControlFlow::Continue(())
             };
-            Deque::visit(collection, ranks, End::Front, &mut keep).await?;
-            Ok(Contents::List(strings))
+            Deque::visit(collection, ranks, End::Front, &mut pass).await?;
         }
         Type::Set => {
-            let mut keep = |member: Element<'_>| strings.push(member.key);
-            MEMBERS.for_each(collection, &mut keep).await?;
-            Ok(Contents::Set(strings))
+            let mut pass = |member: Element<'_>| visit(member.key, None);
+            MEMBERS.for_each(collection, &mut pass).await?;
         }
         Type::Hash => {
-            let mut keep = |field: &[u8], value: &[u8], _| {
-                strings.push(field);
-                strings.push(value);
+            let mut pass = |field: &[u8], value: &[u8], _| {
+                visit(field, None);
+                visit(value, None);
             };
-            hashes::for_each_expiring(collection, &mut keep).await?;
-            Ok(Contents::Hash(strings))
+            hashes::for_each_expiring(collection, &mut pass).await?;
         }
         Type::SortedSet => {
-            let mut scores = Vec::new();
-            let mut keep = |member: &[u8], score: f64| {
-                strings.push(member);
-                scores.push(score);
-            };
-            scored::for_each(collection, &mut keep).await?;
-            Ok(Contents::SortedSet(strings, scores))
+            let mut pass = |member: &[u8], score: f64| visit(member, Some(score));
+            scored::for_each(collection, &mut pass).await?;
         }
-        Type::Stream => streams::export(collection).await.map(Contents::Stream),
     }
+    Ok(())
 }

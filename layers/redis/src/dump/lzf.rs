@@ -6,6 +6,8 @@
 //! | `lllddddd dddddddd` | l + 2 bytes, l from 1 to 6, from d + 1 bytes back |
 //! | `111ddddd mmmmmmmm dddddddd` | m + 9 bytes from d + 1 bytes back |
 
+use crate::extensions::holding::Holding;
+
 /// The longest run of literals.
 const LITERALS_MAX: usize = 1 << 5;
 /// The farthest repetition.
@@ -94,6 +96,8 @@ pub(super) fn decompress_into(out: &mut Vec<u8>, mut input: &[u8], len: usize) -
     }
     let start = out.len();
     let end = start + len;
+    // The caller accounts for the string only once it exists.
+    let _memory = Holding::of(len).ok()?;
     out.reserve(len);
     while let Some((&control, rest)) = input.split_first() {
         let literals = usize::from(control) + 1;

@@ -44,13 +44,14 @@ mod values;
 use ferrokit_protocol::integer::parse_integer;
 use ferrokit_protocol::refusal::Refusal;
 
+pub(crate) use self::budget::Budget;
 pub use self::budget::contents_bytes_max;
 pub(crate) use self::contents::contents_of;
 pub use self::contents::{Contents, Strings};
 pub use self::module::{PayloadReader, PayloadWriter};
 use self::source::Source;
 use self::type_bytes::STRING;
-pub(crate) use self::values::{Payload, write_stream};
+pub(crate) use self::values::{Payload, plain_payload, write_stream};
 pub use self::values::{read, write};
 pub use crate::algorithms::crc64::crc64;
 
@@ -66,6 +67,9 @@ const UNCOMPRESSED_MAX: usize = 20;
 const COMPRESSED_ELEMENT_BYTES_MIN: usize = 128;
 /// The longest text of an integer that may be encoded as one.
 const INTEGER_TEXT_MAX: usize = 11;
+
+/// Counts the bytes of a payload that are parsed. An element costs as much as 32 more.
+type Pacer = ferrokit_primitives::pace::Pacer<{ 32 << 10 }, 32>;
 
 /// Whose format a payload or a file has. Redis and Valkey agree up to [`VERSION`], and give different
 /// meanings to the types that each has added since.

@@ -10,6 +10,7 @@ use super::budget::Budget;
 use super::source::{STRING_BYTES_MAX, Source};
 use super::type_bytes::MODULE;
 use super::{Compression, DumpError, Input, finish, push_number, push_string, require, verify};
+use crate::extensions::holding::Holding;
 use crate::layout::type_name::TypeName;
 
 const VERSION_BITS: u32 = 10;
@@ -65,6 +66,7 @@ pub(crate) fn skip_key_metadata(input: &mut impl Source) -> Result<(), DumpError
 #[derive(Debug)]
 pub struct PayloadWriter {
     body: Vec<u8>,
+    memory: Holding,
 }
 
 impl PayloadWriter {
@@ -74,7 +76,7 @@ impl PayloadWriter {
     pub(crate) fn new(name: TypeName, version: u16) -> Self {
         let mut body = vec![MODULE];
         push_number(&mut body, name.to_bits() << VERSION_BITS | u64::from(version));
-        Self { body }
+        Self { body, memory: Holding::default() }
     }
 
     /// Appends an unsigned integer.
@@ -112,6 +114,8 @@ impl PayloadWriter {
     }
 
     fn begin(&mut self, opcode: Opcode) {
+        // Without memory, the command ends at its next pause.
+        _ = self.memory.raise_to(2 * self.body.len());
         push_number(&mut self.body, opcode as u64);
     }
 }
@@ -136,6 +140,8 @@ pub enum PayloadItem {
 pub struct PayloadReader<'a> {
     input: Input<'a>,
     budget: Budget,
+    /// That of the longest string so far. A module may hold it twice.
+    memory: Holding,
     name: TypeName,
     version: u16,
 }
@@ -145,7 +151,8 @@ impl<'a> PayloadReader<'a> {
         let mut input = Input(verify(payload)?);
         require(input.array()? == [MODULE])?;
         let (name, version) = read_id(&mut input)?;
-        Ok(Self { input, budget: Budget::new(payload.len(), string_bytes_max), name, version })
+        let budget = Budget::new(payload.len(), string_bytes_max);
+        Ok(Self { input, budget, memory: Holding::default(), name, version })
     }
 
     /// The [version](crate::types::ValueType::PAYLOAD_VERSION) of the type that wrote the payload.
@@ -194,6 +201,7 @@ impl<'a> PayloadReader<'a> {
         self.expect(Opcode::String)?;
         let bytes = self.input.string(self.budget.string_bytes_max)?;
         self.budget.spend(&bytes, size_of::<usize>())?;
+        require(self.memory.raise_to(2 * bytes.len()).is_ok())?;
         Ok(bytes)
     }
 

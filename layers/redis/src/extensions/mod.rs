@@ -2,4 +2,5 @@
 
 mod allotments;
 pub mod commit;
+pub(crate) mod holding;
 pub mod types;

@@ -1,11 +1,12 @@
 //! ZUNION, ZINTER, ZDIFF, their forms that store, and ZINTERCARD.
 
 use ferrokit_module::Arity::AtLeast;
-use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
+use ferrokit_module::{Access, Categories, Flags, Keys, Outcome, replies};
+use ferrokit_protocol::Reply;
 use ferrokit_redis::Refusal;
 use ferrokit_redis::score::parse_score;
 use ferrokit_redis::sets::SetOperation::{self, Difference, Intersection, Union};
-use ferrokit_redis::sorted_sets::{Aggregate, Combination, InputScores};
+use ferrokit_redis::sorted_sets::{Aggregate, Combination, InputScores, Scored};
 use ferrokit_server_core::commands::builtin::arguments::{Slices, unlimited_if_zero};
 use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::declaring::Commands;
@@ -113,9 +114,10 @@ async fn run(cx: &mut Context<'_>, operation: SetOperation, output: Output) -> O
         Output::List => {
             let members = cx.db.sorted_set_combine_with(&combination, inputs, &keys).await?;
             write_header(cx.reply, members.len(), has_scores);
-            for (member, score) in members {
-                write_member(cx.reply, &member, has_scores.then_some(score));
-            }
+            let write = |reply: &mut Reply, (member, score): &Scored| {
+                write_member(reply, member, has_scores.then_some(*score));
+            };
+            replies::each(cx.reply, members, |(member, _)| member.len(), write).await;
         }
         Output::Store => {
             let len = cx

@@ -1,7 +1,9 @@
 //! ZPOPMIN, ZPOPMAX, ZMPOP and their blocking forms.
 
 use ferrokit_module::Arity::AtLeast;
-use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
+use ferrokit_module::{Access, Categories, Flags, Keys, Outcome, replies};
+use ferrokit_protocol::Reply;
+use ferrokit_redis::sorted_sets::Scored;
 use ferrokit_redis::{Awaited, End, Refusal, Type};
 use ferrokit_server_core::commands::builtin::waiting;
 use ferrokit_server_core::commands::context::Context;
@@ -130,10 +132,11 @@ async fn try_multi_pop(cx: &mut Context<'_>, pop: &MultiPop<'_>) -> Result<bool,
     cx.reply.array(2);
     cx.reply.bulk(pop.keys[index]);
     cx.reply.array(members.len());
-    for (member, score) in members {
-        cx.reply.array(2);
-        cx.reply.bulk(&member);
-        cx.reply.score(score);
-    }
+    let write = |reply: &mut Reply, (member, score): &Scored| {
+        reply.array(2);
+        reply.bulk(member);
+        reply.score(*score);
+    };
+    replies::each(cx.reply, members, |(member, _)| member.len(), write).await;
     Ok(true)
 }

@@ -1,11 +1,13 @@
 //! The subcommands of XINFO.
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
-use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
+use ferrokit_module::work::Holding;
+use ferrokit_module::{Access, Categories, Flags, Keys, Outcome, replies};
 use ferrokit_protocol::Reply;
 use ferrokit_redis::Refusal;
 use ferrokit_redis::streams::{
-    ConsumerInfo, Delivery, GroupInfo, ProducerInfo, StreamDetails, StreamReport,
+    ConsumerInfo, Delivery, GroupInfo, PendingEntry, ProducerInfo, StreamDetails, StreamEntry,
+    StreamReport,
 };
 use ferrokit_server_core::commands::builtin::arguments::unlimited_if_zero;
 use ferrokit_server_core::commands::builtin::help;
@@ -66,7 +68,7 @@ async fn stream(cx: &mut Context<'_>) -> Outcome {
         return Err(Refusal::NO_SUCH_KEY);
     }
     let report = cx.db.stream_report(key, full?).await?;
-    write_stream(cx.reply, &report);
+    write_stream(cx.reply, report).await;
     Ok(())
 }
 
@@ -98,8 +100,8 @@ async fn consumers(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-fn write_stream(reply: &mut Reply, report: &StreamReport) {
-    let info = &report.info;
+async fn write_stream(reply: &mut Reply, report: StreamReport) {
+    let info = report.info;
     reply.map(if matches!(info.details, StreamDetails::Full { .. }) { 15 } else { 16 });
     reply.field("length").count(info.len);
     reply.field("radix-tree-keys").integer(info.nodes.cast_signed());
@@ -110,21 +112,31 @@ fn write_stream(reply: &mut Reply, report: &StreamReport) {
     reply.field("entries-added").integer(info.entries_added.cast_signed());
     reply.field("recorded-first-entry-id").stream_id(info.first_id);
     write_producers(reply, &report.producers);
-    match &info.details {
+    match info.details {
         StreamDetails::Brief { group_count, first_entry, last_entry } => {
-            reply.field("groups").count(*group_count);
+            reply.field("groups").count(group_count);
             reply.field("first-entry").stream_entry_or_null(first_entry.as_ref());
             reply.field("last-entry").stream_entry_or_null(last_entry.as_ref());
         }
         StreamDetails::Full { entries, groups } => {
+            let pending: usize = groups.iter().map(|group| group.pending.len()).sum();
+            let mut of_groups = Holding::default();
+            // Each is listed for its group and for its consumer, in lists that have grown by doubling.
+            of_groups.note(pending * 2 * (size_of::<PendingEntry>() + size_of::<Delivery>()));
             reply.field("entries").array(entries.len());
-            entries.iter().for_each(|entry| reply.stream_entry_or_null(Some(entry)));
+            let write =
+                |reply: &mut Reply, entry: &StreamEntry| reply.stream_entry_or_null(Some(entry));
+            replies::each(reply, entries, bytes_of_fields, write).await;
             reply.field("groups").array(groups.len());
-            for (group, released) in groups.iter().zip(&report.released_counts) {
-                write_full_group(reply, group, *released);
+            for (group, released) in groups.into_iter().zip(report.released_counts) {
+                write_full_group(reply, group, released).await;
             }
         }
     }
+}
+
+fn bytes_of_fields(entry: &StreamEntry) -> usize {
+    entry.fields.iter().map(|(name, value)| Holding::bytes_of_copy(name.len() + value.len())).sum()
 }
 
 fn write_producers(reply: &mut Reply, info: &ProducerInfo) {
@@ -136,26 +148,32 @@ fn write_producers(reply: &mut Reply, info: &ProducerInfo) {
     reply.field("iids-duplicates").integer(info.duplicates.cast_signed());
 }
 
-fn write_full_group(reply: &mut Reply, group: &GroupInfo, released_count: usize) {
+async fn write_full_group(reply: &mut Reply, group: GroupInfo, released_count: usize) {
     reply.map(8);
     reply.field("name").bulk(&group.name);
-    write_progress(reply, group);
+    write_progress(reply, &group);
     reply.field("pel-count").count(group.pending_count);
     reply.field("nacked-count").count(released_count);
     reply.field("pending").array(group.pending.len());
-    group.pending.iter().for_each(|it| write_delivery(reply, it.delivery, Some(&*it.consumer)));
+    let write = |reply: &mut Reply, entry: &PendingEntry| {
+        write_delivery(reply, entry.delivery, Some(&*entry.consumer));
+    };
+    replies::each(reply, group.pending, |_| 0, write).await;
     reply.field("consumers").array(group.consumers.len());
-    group.consumers.iter().for_each(|consumer| write_full_consumer(reply, consumer));
+    for consumer in group.consumers {
+        write_full_consumer(reply, consumer).await;
+    }
 }
 
-fn write_full_consumer(reply: &mut Reply, consumer: &ConsumerInfo) {
+async fn write_full_consumer(reply: &mut Reply, consumer: ConsumerInfo) {
     reply.map(5);
     reply.field("name").bulk(&consumer.name);
     reply.field("seen-time").integer(consumer.seen_at.cast_signed());
     reply.field("active-time").integer(consumer.active_at.map_or(-1, u64::cast_signed));
     reply.field("pel-count").count(consumer.pending_count);
     reply.field("pending").array(consumer.pending.len());
-    consumer.pending.iter().for_each(|delivery| write_delivery(reply, *delivery, None));
+    let write = |reply: &mut Reply, delivery: &Delivery| write_delivery(reply, *delivery, None);
+    replies::each(reply, consumer.pending, |_| 0, write).await;
 }
 
 fn write_progress(reply: &mut Reply, group: &GroupInfo) {

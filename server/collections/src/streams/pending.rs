@@ -1,7 +1,7 @@
 //! XACK, XPENDING, XCLAIM and XAUTOCLAIM: the commands on pending entries.
 
 use ferrokit_module::Arity::AtLeast;
-use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
+use ferrokit_module::{Access, Categories, Flags, Keys, Outcome, replies};
 use ferrokit_protocol::{Reply, shown};
 use ferrokit_redis::streams::{
     ClaimOptions, ClaimedParts, ConsumerName, EntryRef, GroupRefusal, PendingEntry, PendingFilter,
@@ -96,15 +96,16 @@ async fn list(cx: &mut Context<'_>) -> Outcome {
     let found = cx.db.stream_pending(cx.args.at(1), cx.args.at(2), consumer, filter).await?;
     let now = cx.db.timestamp().0;
     cx.reply.array(found.len());
-    for entry in &found {
+    let write = |reply: &mut Reply, entry: &PendingEntry| {
         let PendingEntry { consumer, delivery } = entry;
-        cx.reply.array(4);
-        cx.reply.stream_id(delivery.id);
-        cx.reply.bulk(consumer);
+        reply.array(4);
+        reply.stream_id(delivery.id);
+        reply.bulk(consumer);
         let idle_ms = if entry.is_released() { -1 } else { delivery.idle_ms(now).cast_signed() };
-        cx.reply.integer(idle_ms);
-        cx.reply.integer(delivery.count.cast_signed());
-    }
+        reply.integer(idle_ms);
+        reply.integer(delivery.count.cast_signed());
+    };
+    replies::each(cx.reply, found, |_| 0, write).await;
     Ok(())
 }
 

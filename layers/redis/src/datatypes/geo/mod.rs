@@ -15,8 +15,10 @@ pub use self::polygon::Polygon;
 pub use self::position::Position;
 pub use self::shape::Shape;
 use super::sorted_sets::{AddConditions, Added, Scored};
+use crate::algorithms::paced;
 use crate::collection::{Collection, End, scored};
 use crate::db::Db;
+use crate::extensions::holding::Holding;
 use crate::layout::value::Type;
 
 /// The center of a search is a member that the index lacks.
@@ -127,12 +129,16 @@ impl Db<'_> {
         search: Search<'_>,
         polygon: Option<&Polygon>,
     ) -> Result<Vec<Found>> {
-        let mut found =
-            find(&mut self.read_collection(key, Type::SortedSet).await?, search, polygon).await?;
+        let mut memory = Holding::default();
+        let mut index = self.read_collection(key, Type::SortedSet).await?;
+        let mut found = find(&mut index, search, polygon, &mut memory).await?;
+        // Writers need not wait for the sort.
+        drop(index);
         let picks_nearest = search.count_max.is_some() && !search.takes_any;
         if search.order.is_some() || picks_nearest {
             let sign = if search.order == Some(Order::FarthestFirst) { -1.0 } else { 1.0 };
-            found.sort_by_key(|it| scored::ordered(sign * it.distance_meters));
+            let place = |it: &Found| scored::ordered(sign * it.distance_meters);
+            paced::sort_by(&mut found, |a: &Found, b: &Found| place(a).cmp(&place(b))).await?;
         }
         found.truncate(search.count_max.unwrap_or(usize::MAX));
         Ok(found)
@@ -180,6 +186,7 @@ async fn find(
     index: &mut Collection<'_>,
     search: Search<'_>,
     polygon: Option<&Polygon>,
+    memory: &mut Holding,
 ) -> Result<Vec<Found>> {
     if !index.exists() {
         return Ok(Vec::new());
@@ -200,7 +207,7 @@ async fn find(
             if polygon.is_none_or(|it| it.contains(point))
                 && let Some(distance_meters) = shape.distance_inside(center, point)
             {
-                found.push(Found { member: member.to_vec(), score, distance_meters });
+                found.push(Found { member: memory.copy(member), score, distance_meters });
             }
             ControlFlow::Continue(())
         };

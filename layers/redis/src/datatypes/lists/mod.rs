@@ -12,6 +12,7 @@ use self::in_head::{pop_in_head, push_in_head};
 pub use self::join::ListEdit;
 use crate::collection::{Collection, Deque, End};
 use crate::db::{Db, VisitBytes};
+use crate::extensions::holding::Holding;
 use crate::layout::changes::Item;
 use crate::layout::element::Element;
 use crate::layout::header::Encoding;
@@ -112,12 +113,14 @@ impl Db<'_> {
     ) -> Result<Option<(usize, Vec<Vec<u8>>)>> {
         let mut scope = self.begin_if_several(keys).await;
         let mut popped = Vec::new();
+        let mut memory = Holding::default();
         for (index, key) in keys.iter().enumerate() {
-            let mut keep = |element: &[u8]| popped.push(element.to_vec());
+            let mut keep = |element: &[u8]| popped.push(memory.copy(element));
             if self.within(&mut scope).list_pop(key, end, count, &mut keep).await?.is_some() {
                 self.commit(scope).await?;
                 return Ok(Some((index, popped)));
             }
+            self.store.pause().await;
         }
         Ok(None)
     }
@@ -333,10 +336,13 @@ async fn find_within(
     let from = search.from;
     let mut left = ranks.clone();
     let mut found = Vec::new();
+    let mut memory = Holding::default();
     let mut compare = |element: Element<'_>| {
         let rank = if from == End::Front { left.next() } else { left.next_back() };
         if element.value == wanted {
             found.extend(rank.filter(|_| search.skipped == 0));
+            // Without memory, the command ends at its next pause.
+            _ = memory.raise_to(found.capacity() * size_of::<usize>());
             search.skipped = search.skipped.saturating_sub(1);
         }
         if found.len() < search.found_max {

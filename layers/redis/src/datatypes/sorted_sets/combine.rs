@@ -7,9 +7,10 @@ use ferrokit_protocol::refusal::Result;
 
 use super::{Scored, commit_result, put_in_order};
 use crate::collection::{ADDED_AT_ONCE, Collection, scored};
-use crate::datatypes::set_inputs::{SetInputs, nan_as_zero};
+use crate::datatypes::set_inputs::{SetInputs, TABLE_BYTES_PER_MEMBER, nan_as_zero};
 use crate::datatypes::sets::SetOperation;
 use crate::db::Db;
+use crate::extensions::holding::Holding;
 use crate::layout::value::Type;
 
 /// How the scores that a member has in several inputs become one.
@@ -102,15 +103,20 @@ pub(super) async fn combine(
 
 async fn unite(
     db: &mut Db<'_>,
-    inputs: &SetInputs<'_>,
+    inputs: &mut SetInputs<'_>,
     aggregate: Aggregate,
 ) -> Result<Vec<Scored>> {
+    let mut memory = Holding::default();
     let mut scores = HashMap::<Vec<u8>, f64>::new();
     let mut merge = |member: &[u8], score: f64| match scores.get_mut(member) {
         Some(so_far) => *so_far = aggregate.apply(*so_far, score),
-        None => _ = scores.insert(member.to_vec(), score),
+        None => {
+            memory.note(TABLE_BYTES_PER_MEMBER);
+            scores.insert(memory.copy(member), score);
+        }
     };
     inputs.for_each(db, &mut merge).await?;
+    inputs.memory = memory;
     Ok(scores.into_iter().collect())
 }
 
@@ -139,7 +145,7 @@ async fn merge_batch(
     aggregate: Aggregate,
 ) -> Result<()> {
     // In this order the batch meets each leaf once.
-    put_in_order(&mut batch);
+    put_in_order(&mut batch).await?;
     scored::make_room(set, batch.len(), 0).await?;
     for members in batch.chunks(ADDED_AT_ONCE) {
         for (done, (member, score)) in members.iter().enumerate() {

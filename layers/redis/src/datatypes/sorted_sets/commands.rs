@@ -8,14 +8,21 @@ use ferrokit_protocol::score::Precision;
 
 use super::combine::{Combination, InputScores, combine, combine_atomically, store_in_batches};
 use super::ranges::{Interval, Selection, copy_range, ranks_of};
-use super::{AddConditions, Added, Scored, VisitScanned, commit, commit_result, put_in_order};
+use super::{
+    AddConditions, Added, Scored, VisitScanned, bytes_of_members, commit, commit_result,
+    put_in_order,
+};
 use crate::collection::End;
 use crate::collection::scored::{self, VisitScored, add_all};
 use crate::datatypes::set_inputs::SetInputs;
 use crate::datatypes::sets::SetOperation;
 use crate::db::Db;
+use crate::extensions::holding::Holding;
 use crate::layout::value::Type;
 use crate::listeners::events::{Event, EventClass};
+
+/// What a rank takes in a hash table, while that grows.
+const BYTES_PER_DRAWN_RANK: usize = 32;
 
 /// Every method fails with `WRONG_TYPE` for a key of another type, and with the engine's errors.
 impl Db<'_> {
@@ -138,12 +145,14 @@ impl Db<'_> {
     ) -> Result<Option<(usize, Vec<Scored>)>> {
         let mut scope = self.begin_if_several(keys).await;
         let mut popped = Vec::new();
+        let mut memory = Holding::default();
         for (index, key) in keys.iter().enumerate() {
-            let mut keep = |member: &[u8], score: f64| popped.push((member.to_vec(), score));
+            let mut keep = |member: &[u8], score: f64| popped.push((memory.copy(member), score));
             if self.within(&mut scope).sorted_set_pop(key, end, count, &mut keep).await? > 0 {
                 self.commit(scope).await?;
                 return Ok(Some((index, popped)));
             }
+            self.store.pause().await;
         }
         Ok(None)
     }
@@ -176,6 +185,7 @@ impl Db<'_> {
             return scored::visit_while(&mut set, 0..len, End::Back, visit).await.map(drop);
         }
         let mut seen = HashSet::new();
+        let _memory = Holding::of(if count > 1 { wanted * BYTES_PER_DRAWN_RANK } else { 0 })?;
         for done in 0..wanted {
             // Floyd's sampling: the bound rises, so its highest rank is free to replace a repeat.
             let highest = if count > 1 { len - wanted + done } else { len - 1 };
@@ -199,8 +209,10 @@ impl Db<'_> {
         mut members: Vec<Scored>,
         event: &'static str,
     ) -> Result<usize> {
+        let lent_bytes = members.len() * size_of::<(&[u8], f64)>();
+        let _memory = Holding::of(bytes_of_members(&members) + lent_bytes)?;
         // Insertion in ascending order fills each leaf.
-        put_in_order(&mut members);
+        put_in_order(&mut members).await?;
         let members: Vec<(&[u8], f64)> =
             members.iter().map(|(member, score)| (member.as_slice(), *score)).collect();
         let mut set = self.replace_collection(key, Type::SortedSet).await?;
@@ -288,7 +300,8 @@ impl Db<'_> {
         keys: &[&[u8]],
     ) -> Result<Vec<Scored>> {
         let mut members = combine_atomically(self, combination, scores, keys, usize::MAX).await?;
-        put_in_order(&mut members);
+        let _memory = Holding::of(bytes_of_members(&members))?;
+        put_in_order(&mut members).await?;
         Ok(members)
     }
 
@@ -334,6 +347,8 @@ impl Db<'_> {
         };
         let len = if inputs.fits_in_memory() {
             let members = combine(&mut db, combination, &mut inputs, usize::MAX).await?;
+            // From here on, the members have a reservation of their own.
+            drop(inputs);
             db.store_sorted_set(destination, members, event).await?
         } else {
             let aggregate = combination.aggregate;

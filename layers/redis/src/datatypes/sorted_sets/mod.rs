@@ -13,8 +13,10 @@ use ferrokit_protocol::score::Precision;
 
 pub use self::combine::{Aggregate, Combination, InputScores};
 pub use self::ranges::{Interval, MemberBound, Selection};
+use crate::algorithms::paced;
 pub use crate::collection::scored::VisitScored;
 use crate::collection::{Collection, scored};
+use crate::extensions::holding::Holding;
 use crate::listeners::events::{Event, EventClass};
 
 /// A member with its score.
@@ -51,9 +53,15 @@ pub struct Added {
     pub changed: usize,
 }
 
-fn put_in_order(members: &mut [Scored]) {
-    members
-        .sort_unstable_by(|a, b| (scored::ordered(a.1), &a.0).cmp(&(scored::ordered(b.1), &b.0)));
+/// The memory that a list of these takes.
+pub(crate) fn bytes_of_members(members: &[Scored]) -> usize {
+    members.iter().map(|(member, _)| Holding::bytes_of_copy(member.len())).sum()
+}
+
+async fn put_in_order(members: &mut Vec<Scored>) -> Result<()> {
+    let compare =
+        |a: &Scored, b: &Scored| (scored::ordered(a.1), &a.0).cmp(&(scored::ordered(b.1), &b.0));
+    paced::sort_by(members, compare).await
 }
 
 /// Commits with an event, if any member is `affected`. Returns that number.

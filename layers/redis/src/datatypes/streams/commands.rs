@@ -29,6 +29,7 @@ use super::{
     AddOptions, DIRECTORY, PENDING, check_max_deleted_id, commit, notify, queue, steps, too_small,
 };
 use crate::collection::{Collection, Deque, End};
+use crate::concurrency::pace::note_work;
 use crate::db::Db;
 use crate::layout::stream_id::{NewId, StreamId};
 use crate::layout::value::Type;
@@ -274,6 +275,10 @@ impl Db<'_> {
             drop(stream);
             db.looked_up(key, exists);
             db.store.note_stream_read(db.keyspace, key, after);
+            if keys.len() > 1 {
+                note_work(entries);
+                db.store.pause().await;
+            }
         }
         self.commit(scope).await?;
         Ok(answered)
@@ -339,6 +344,11 @@ impl Db<'_> {
             if entries > 0 || after.is_some() {
                 visit(ReadItem::EndOfStream { key, entries }, None);
                 outcome.streams += 1;
+            }
+            drop(stream);
+            if keys.len() > 1 {
+                note_work(entries);
+                db.store.pause().await;
             }
         }
         if let [key] = keys {

@@ -17,6 +17,7 @@ use super::shared;
 use super::state::State;
 use super::trim::Run;
 use crate::collection::{Collection, Deque, End};
+use crate::extensions::holding::Holding;
 use crate::layout::element::{Element, push_number};
 use crate::layout::stream_id::StreamId;
 
@@ -33,6 +34,15 @@ pub struct StreamEntry {
     pub id: StreamId,
     /// Names and values, in the order in which they were given. A name may repeat.
     pub fields: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
+impl StreamEntry {
+    /// The memory that it takes in a list.
+    pub(crate) fn held_bytes(&self) -> usize {
+        let bytes_of = |(name, value): &(Vec<u8>, Vec<u8>)| name.len() + value.len();
+        let fields = self.fields.iter().map(|field| size_of_val(field) + bytes_of(field));
+        Holding::bytes_of_copy(fields.sum())
+    }
 }
 
 /// An entry that is borrowed from its stream.
@@ -301,7 +311,13 @@ pub(super) async fn copy(
 ) -> Result<Vec<StreamEntry>> {
     let ranks = end.ranks(count, Deque::len(stream));
     let mut copies = Vec::new();
-    visit_ranks(stream, ranks, end, &mut |entry| copies.push(StreamEntry::from(entry))).await?;
+    let mut memory = Holding::default();
+    let mut keep = |entry: EntryRef<'_>| {
+        let copy = StreamEntry::from(entry);
+        memory.note(copy.held_bytes());
+        copies.push(copy);
+    };
+    visit_ranks(stream, ranks, end, &mut keep).await?;
     Ok(copies)
 }
 

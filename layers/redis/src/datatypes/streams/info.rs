@@ -13,6 +13,7 @@ use super::shared;
 use super::state::State;
 use super::{DIRECTORY, PENDING};
 use crate::collection::{Collection, Deque, End};
+use crate::extensions::holding::Holding;
 use crate::layout::stream_id::StreamId;
 
 /// What XINFO STREAM tells.
@@ -120,10 +121,11 @@ pub(super) async fn info(stream: &mut Collection<'_>, full: Option<usize>) -> Re
     let State { nodes, first_id, last_id, max_deleted_id, entries_added, .. } =
         State::of_present(stream)?;
     let details = match full {
-        Some(count) => StreamDetails::Full {
-            entries: entries::copy(stream, End::Front, count).await?,
-            groups: groups(stream, full).await?,
-        },
+        Some(count) => {
+            let entries = entries::copy(stream, End::Front, count).await?;
+            let _memory = Holding::of(entries.iter().map(StreamEntry::held_bytes).sum())?;
+            StreamDetails::Full { entries, groups: groups(stream, full).await? }
+        }
         None => StreamDetails::Brief {
             group_count: Owner::STREAM.ranks(stream, DIRECTORY).await?.len(),
             first_entry: entries::copy(stream, End::Front, 1).await?.pop(),
@@ -155,6 +157,7 @@ pub(super) async fn groups(
 ) -> Result<Vec<GroupInfo>> {
     let state = State::of_present(stream)?;
     let mut all = Vec::new();
+    let mut memory = Holding::default();
     for (name, group @ Group { owner, last_id, entries_read }) in Group::all(stream).await? {
         let mut info = GroupInfo {
             name,
@@ -173,6 +176,9 @@ pub(super) async fn groups(
             info.consumers = consumers(stream, owner, count).await?;
             info.pending = pending::list(stream, owner, owner, PendingFilter::first(count)).await?;
         }
+        // Each pending entry is listed for the group, and again for its consumer.
+        memory.add(2 * (size_of_val(&info) + size_of_val(info.pending.as_slice())))?;
+        memory.add(size_of_val(info.consumers.as_slice()))?;
         all.push(info);
         stream.pace(all.len()).await;
     }

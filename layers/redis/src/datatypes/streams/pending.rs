@@ -20,6 +20,7 @@ use super::PENDING;
 use super::directory::{Consumer, ELEMENTS_PER_SEARCH, Owner, collect, encode};
 use super::queue::{self, Lane};
 use crate::collection::Collection;
+use crate::extensions::holding::Holding;
 use crate::layout::stream_id::StreamId;
 
 /// How many pending entries a cursor reads at a time.
@@ -234,6 +235,7 @@ pub(super) async fn list(
     let mut cursor = Cursor::new(group, owner, *filter.ids.start());
     let now = stream.timestamp().0;
     let mut found = Vec::new();
+    let mut memory = Holding::default();
     let mut names = HashMap::<Owner, Arc<[u8]>>::from([(Owner::STREAM, Arc::default())]);
     while found.len() < filter.count
         && let Some(pending @ Pending { consumer, delivery, .. }) = cursor.next(stream).await?
@@ -244,6 +246,7 @@ pub(super) async fn list(
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(place) => place.insert(Consumer::name_of(stream, consumer).await?),
             };
+            memory.add(2 * size_of::<PendingEntry>())?;
             found.push(PendingEntry { consumer: Arc::clone(name), delivery });
         }
     }

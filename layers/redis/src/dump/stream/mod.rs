@@ -8,6 +8,7 @@ pub(crate) mod producers;
 
 use ferrokit_primitives::sort;
 
+use super::Pacer;
 use super::budget::Budget;
 use super::source::Source;
 use super::type_bytes::{STREAM_1, STREAM_2, STREAM_3, redis};
@@ -113,19 +114,24 @@ impl NodeReader {
 }
 
 /// Reads a stream. Entries, groups, consumers and deliveries are returned in ascending order.
-pub(super) fn read(
+pub(super) async fn read(
     input: &mut Input<'_>,
-    mut budget: Budget,
+    budget: &mut Budget,
     revision: Revision,
 ) -> Result<(StreamContents, Additions), DumpError> {
     let mut entries = Vec::new();
     let mut nodes = NodeReader::begin(input)?;
-    while nodes.read(input, Some(&mut budget), &mut entries)? {}
+    let mut pacer = Pacer::default();
+    let mut unread = input.0.len();
+    while nodes.read(input, Some(budget), &mut entries)? {
+        pacer.spend(unread - input.0.len()).await;
+        unread = input.0.len();
+    }
     let counters = nodes.finish(input, revision)?;
     let mut groups = Vec::new();
     let mut additions = Additions::default();
     for _ in 0..input.len()? {
-        let (group, released) = group::read(input, &mut budget, revision, &counters)?;
+        let (group, released) = group::read(input, budget, revision, &counters)?;
         if !released.is_empty() {
             additions.released.insert(group.name.clone(), released);
         }
@@ -133,7 +139,7 @@ pub(super) fn read(
     }
     sort::by(&mut groups, |a, b| a.name.cmp(&b.name));
     require(groups.is_sorted_by(|a, b| a.name < b.name))?;
-    additions.idempotence = producers::read(input, &mut budget, revision)?;
+    additions.idempotence = producers::read(input, budget, revision)?;
     let Counters { last_id, max_deleted_id, entries_added, .. } = counters;
     Ok((StreamContents { entries, last_id, max_deleted_id, entries_added, groups }, additions))
 }

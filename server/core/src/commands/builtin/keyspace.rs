@@ -1,7 +1,7 @@
 //! Keys of a whole database: KEYS, RANDOMKEY.
 
 use ferrokit_module::Arity::Exactly;
-use ferrokit_module::{Categories, Flags, Outcome};
+use ferrokit_module::{Categories, Flags, Outcome, replies};
 
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
@@ -39,7 +39,7 @@ async fn keys(cx: &mut Context<'_>) -> Outcome {
     let is_hidden = cx.session.routing.hidden_keys();
     keys.retain(|key| !is_hidden(key));
     cx.reply.array(keys.len());
-    keys.iter().for_each(|key| cx.reply.bulk(key));
+    replies::each(cx.reply, keys, |key| key.len(), |reply, key| reply.bulk(key)).await;
     Ok(())
 }
 

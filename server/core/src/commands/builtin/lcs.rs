@@ -4,7 +4,7 @@ use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_protocol::Reply;
 use ferrokit_redis::Refusal;
-use ferrokit_redis::lcs::{Common, common_length, longest_common_subsequence};
+use ferrokit_redis::lcs::{Common, common_length_paced, longest_common_subsequence_paced};
 
 use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
@@ -65,10 +65,10 @@ async fn lcs(cx: &mut Context<'_>) -> Outcome {
     let options = parse(cx)?;
     let bytes_max = u64::from(cx.services.settings.parse_limits().bulk_bytes);
     if options.wants_len {
-        cx.reply.count(common_length(&a, &b, bytes_max)?);
+        cx.reply.count(common_length_paced(&a, &b, bytes_max).await?);
         return Ok(());
     }
-    let common = longest_common_subsequence(&a, &b, bytes_max)?;
+    let common = longest_common_subsequence_paced(&a, &b, bytes_max).await?;
     if options.wants_matches {
         write_matches(cx.reply, &common, &options);
     } else {
