@@ -151,6 +151,7 @@ impl Interpreter {
         self.reset();
         let mut stack = self.state.stack();
         stack.run().random = call.seed;
+        stack.run().answer_form = (call.protocol, call.reply_bytes_max);
         self.sandbox.prepare(&mut stack, self.sandbox.running);
         stack.push_kept(function);
         if !push_strings(&mut stack, call.arguments.by_ref().take(call.keys))
@@ -170,13 +171,10 @@ impl Interpreter {
         }
         stack.truncate(if is_script { 2 } else { 4 });
 
-        let has_returned = self.state.begin(Some(host)).await;
+        self.state.begin_and_finish(Some(host), Answer::encode).await;
         let mut stack = self.state.stack();
-        let answer = if has_returned {
-            Answer::of(&mut stack, call.protocol, call.reply_bytes_max)
-        } else {
-            failure(&mut stack, call.name)
-        };
+        let answer = stack.run().answer.take();
+        let answer = answer.unwrap_or_else(|| failure(&mut stack, call.name));
         stack.truncate(0);
         let request = &mut stack.run().request;
         request.clear();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::ffi::Reference;
 use crate::libraries::cjson;
-use crate::{Function, Protocol};
+use crate::{Answer, Function, Protocol};
 
 /// Every run begins with a new state, so that no script can configure the next one.
 #[derive(Default)]
@@ -20,6 +20,10 @@ pub(crate) struct RunState {
     pub(crate) registered_bytes: usize,
     /// The source and line of the error that ends the script.
     pub(crate) failed_at: Option<String>,
+    /// The protocol of the answer, and its most bytes.
+    pub(crate) answer_form: (Protocol, usize),
+    /// The result of a script that has returned.
+    pub(crate) answer: Option<Answer>,
     /// The script may have stopped or tuned the garbage collector.
     pub(crate) has_used_collector: bool,
 }

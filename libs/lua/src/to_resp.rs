@@ -1,7 +1,9 @@
 //! [`Answer`]: converts the result of a script to a reply.
 
+use ferrokit_work::{Purpose, Reservation};
+
 use crate::Protocol;
-use crate::ffi::{Stack, Value};
+use crate::ffi::{BYTES_PER_WORK, Raise, Stack, VALUE_WORK, Value};
 use crate::from_resp::COUNTED;
 use crate::numbers::{push_bulk, push_header, shortest, truncate};
 
@@ -43,18 +45,27 @@ impl Answer {
         answer
     }
 
-    /// The value on top of the stack.
-    pub(crate) fn of(stack: &mut Stack<'_>, protocol: Protocol, bytes_max: usize) -> Self {
+    /// Makes the value on top of the stack the answer of the run. If the host stops the script
+    /// meanwhile, it puts that error in the value's place, and returns false.
+    pub(crate) fn encode(stack: &mut Stack<'_>) -> bool {
+        let (protocol, bytes_max) = stack.run().answer_form;
+        let result = stack.top();
         let is_resp3 = protocol == Protocol::Resp3;
         let answer = Self { reply: Vec::with_capacity(64), ..Self::default() };
+        let memory = Reservation::default();
         let mut encoder =
-            Encoder { answer, is_resp3, bytes_max, depth_left: DEPTH_MAX, is_cut: false };
-        match encoder.value(stack, stack.top()) {
+            Encoder { answer, memory, is_resp3, bytes_max, depth_left: DEPTH_MAX, is_cut: false };
+        let answer = match encoder.value(stack, result) {
             Ok(()) => encoder.answer,
-            Err(TooLarge) => {
-                Self::failure(b"ERR the reply of the script is too large", Origin::Script)
+            Err(Fault::TooLarge(text)) => Self::failure(text.as_bytes(), Origin::Script),
+            Err(Fault::Stopped(text)) => {
+                stack.truncate(result - 1);
+                stack.push_error(text);
+                return false;
             }
-        }
+        };
+        stack.run().answer = Some(answer);
+        true
     }
 
     fn error(&mut self, mut text: &[u8], origin: Origin) {
@@ -79,10 +90,21 @@ fn on_one_line(text: &[u8]) -> impl Iterator<Item = u8> {
     text.iter().map(|&byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte })
 }
 
-struct TooLarge;
+/// Why a result has no reply, with the text of the error.
+enum Fault {
+    TooLarge(&'static str),
+    Stopped(&'static str),
+}
+
+impl From<Raise> for Fault {
+    fn from(raise: Raise) -> Self {
+        Self::Stopped(if let Raise::Reply(text) = raise { text } else { "the script was stopped" })
+    }
+}
 
 struct Encoder {
     answer: Answer,
+    memory: Reservation,
     is_resp3: bool,
     bytes_max: usize,
     depth_left: usize,
@@ -92,7 +114,8 @@ struct Encoder {
 }
 
 impl Encoder {
-    fn value(&mut self, stack: &mut Stack<'_>, index: i32) -> Result<(), TooLarge> {
+    fn value(&mut self, stack: &mut Stack<'_>, index: i32) -> Result<(), Fault> {
+        let mut own_start = self.answer.reply.len();
         let has_booleans = stack.run().protocol == Protocol::Resp3;
         match stack.value(index) {
             Value::String(bytes) => push_bulk(&mut self.answer.reply, b'$', bytes),
@@ -112,6 +135,7 @@ impl Encoder {
                 if !is_scalar {
                     self.depth_left -= 1;
                     self.aggregate(stack, index)?;
+                    own_start = self.answer.reply.len();
                     self.depth_left += 1;
                     stack.truncate(top);
                 }
@@ -119,7 +143,14 @@ impl Encoder {
             _ if self.is_resp3 => self.answer.line(b'_', b""),
             _ => self.header(b'$', -1),
         }
-        if self.answer.reply.len() > self.bytes_max { Err(TooLarge) } else { Ok(()) }
+        if self.answer.reply.len() > self.bytes_max {
+            return Err(Fault::TooLarge("ERR the reply of the script is too large"));
+        }
+        // A small table can name a long string, or another table, any number of times.
+        let bytes = self.answer.reply.capacity();
+        let own_bytes = self.answer.reply.len() - own_start;
+        self.memory.cover(Purpose::Scripts, bytes).map_err(|stop| Fault::TooLarge(stop.0))?;
+        Ok(stack.spend(VALUE_WORK + own_bytes / BYTES_PER_WORK)?)
     }
 
     /// Writes a table such as `{ok = "OK"}`. Returns false if it is none of that kind.
@@ -151,7 +182,7 @@ impl Encoder {
         true
     }
 
-    fn aggregate(&mut self, stack: &mut Stack<'_>, table: i32) -> Result<(), TooLarge> {
+    fn aggregate(&mut self, stack: &mut Stack<'_>, table: i32) -> Result<(), Fault> {
         if stack.field(table, "map") == Value::Table {
             let len = stack.shape(-1).entries as i64;
             if self.is_resp3 {

@@ -49,6 +49,16 @@ impl State {
     /// Prepares a call. The stack holds an error handler, a function and its arguments. Afterwards
     /// it holds the handler, and the result or the error.
     pub(crate) fn begin<'s>(&'s mut self, host: Option<&'s mut dyn BlockingHost>) -> Fiber<'s> {
+        self.begin_and_finish(host, |_| true)
+    }
+
+    /// Like [`begin`](Self::begin). `finish` gets the result on the fiber, where it can pause. It
+    /// returns false if it has replaced the result by an error.
+    pub(crate) fn begin_and_finish<'s>(
+        &'s mut self,
+        host: Option<&'s mut dyn BlockingHost>,
+        finish: fn(&mut Stack<'_>) -> bool,
+    ) -> Fiber<'s> {
         let arguments = self.stack().top() - 2;
         assert!(arguments >= 0, "a call needs a handler and a function");
         // SAFETY: Only the lifetime changes. The fiber borrows the host for that long, and only
@@ -73,8 +83,9 @@ impl State {
                 shared.may_fail.set(true);
                 let status = sys::lua_pcall(lua, arguments, 1, 1);
                 shared.may_fail.set(false);
+                let has_returned = status == 0 && finish(&mut Stack::new(lua, 0));
                 shared.fiber.yielder.set(None);
-                status == 0
+                has_returned
             }
         };
         let coroutine = self.machine_stack.take().map(|stack| Coroutine::with_stack(stack, body));

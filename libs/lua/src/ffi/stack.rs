@@ -67,9 +67,11 @@ impl Stack<'_> {
         self.has_memory(bytes) && self.has_slots(8)
     }
 
-    /// Whether `bytes` more are within the memory limit.
+    /// Whether `bytes` more are within the memory limit, and the server has them. It reserves them
+    /// twice, since they may lie in a buffer that grows by doubling.
     pub(crate) fn has_memory(&self, bytes: usize) -> bool {
-        self.shared.bytes.get().saturating_add(bytes) <= self.shared.bytes_max
+        let total = self.shared.bytes.get().saturating_add(bytes);
+        total <= self.shared.bytes_max && self.shared.reserve(total + bytes)
     }
 
     fn has_slots(&self, slots: i32) -> bool {

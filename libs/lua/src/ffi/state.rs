@@ -43,7 +43,7 @@ impl GlobalState {
 
     /// Returns false if the server has no memory for a state of so many bytes. It then stops the script.
     #[inline]
-    fn reserve(&self, bytes: usize) -> bool {
+    pub(super) fn reserve(&self, bytes: usize) -> bool {
         let added = bytes.saturating_sub(self.bytes_before_call.get());
         self.memory.borrow_mut().cover(Purpose::Scripts, added).is_ok()
     }

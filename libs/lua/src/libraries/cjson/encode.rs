@@ -12,6 +12,10 @@ pub(super) fn encode(stack: &mut Stack<'_>) -> Returned {
     require_one_argument(stack)?;
     let mut encoder = Encoder { out: Vec::new(), settings: stack.run().json };
     encoder.value(stack, 1, 0)?;
+    if encoder.out.len() > CHUNK_BYTES {
+        // The text and Lua's copy of it are reserved, but not the buffer's spare room beside them.
+        encoder.out.shrink_to_fit();
+    }
     stack.return_bytes(&encoder.out)
 }
 

@@ -10,7 +10,7 @@ use ferrokit_lua::{Answer, Call, Entry, Flags as ScriptFlags};
 use ferrokit_module::{Flags, Outcome};
 use ferrokit_protocol::Protocol;
 use ferrokit_redis::{KeySet, Refusal, Transaction};
-use ferrokit_work::unless_stopped;
+use ferrokit_work::{Purpose, Reservation, unless_stopped};
 
 use super::attempt::{Attempt, CONFLICT, Locks, NEEDS_ALL_KEYS};
 use crate::commands::builtin::transactions;
@@ -151,6 +151,9 @@ async fn attempt<'c>(
 }
 
 fn write_answer(cx: &mut Context<'_>, answer: &Answer) {
+    let mut memory = Reservation::default();
+    // After a refusal the reply has no room either, and fails the command.
+    _ = memory.cover(Purpose::Scripts, answer.reply.len());
     cx.reply.raw(&answer.reply);
     answer
         .new_errors
