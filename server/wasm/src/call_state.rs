@@ -81,6 +81,12 @@ impl CallState {
         Ok(())
     }
 
+    /// The memory of the arguments. The request and the answer reserve their own.
+    pub(crate) fn input_bytes(&self) -> usize {
+        let ranges = self.keys.capacity() + self.arguments.capacity();
+        self.input.capacity() + ranges * size_of::<Range<usize>>()
+    }
+
     pub(crate) fn clear(&mut self) {
         self.input.clear();
         self.input.shrink_to(KEPT_BUFFER_BYTES);

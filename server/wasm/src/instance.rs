@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use ferrokit_work::{Purpose, Reservation};
 use wasmi::{
     Extern, Global, ImportType, Memory, Store, StoreLimits, StoreLimitsBuilder, TypedFunc,
     TypedResumableCall, Val,
@@ -13,6 +14,10 @@ use crate::rewrite::Role;
 use crate::{Answer, Call, Host, InvalidModule, Module, Stop};
 
 const OUT_OF_FUEL: Stop = Stop("the function has used up its fuel");
+const NO_MEMORY: Stop = Stop("the function needs more memory than 'request-max-memory' has left");
+/// So much of a call is not reserved. Even the smallest guest has a page of 64 KiB, and its calls
+/// should touch nothing that workers share.
+const FREE_BYTES: usize = 256 << 10;
 
 type Entry = TypedFunc<(), ()>;
 
@@ -93,9 +98,11 @@ impl Instance {
         self.store.data_mut().call.begin(call)?;
         self.store.set_fuel(0)?;
         self.begin_slice(0)?;
+        let mut reserved = Reservation::default();
+        self.reserve_memory(&mut reserved)?;
         for index in 0..=self.initializers.len() {
             let entry = self.initializers.get(index).copied().unwrap_or(function);
-            if self.execute(entry, host).await?.is_break() {
+            if self.execute(entry, host, &mut reserved).await?.is_break() {
                 break;
             }
         }
@@ -126,9 +133,11 @@ impl Instance {
         &mut self,
         entry: Entry,
         host: &mut impl Host,
+        reserved: &mut Reservation,
     ) -> Result<ControlFlow<()>, Failure> {
         let mut progress = entry.call_resumable(&mut *self.store, ())?;
         loop {
+            self.reserve_memory(reserved)?;
             progress = match progress {
                 TypedResumableCall::Finished(()) => return Ok(ControlFlow::Continue(())),
                 TypedResumableCall::OutOfFuel(paused) => {
@@ -157,6 +166,13 @@ impl Instance {
                 }
             };
         }
+    }
+
+    /// Follows each slice, so a guest keeps no memory over a pause that the server lacks.
+    fn reserve_memory(&self, reserved: &mut Reservation) -> Result<(), Stop> {
+        let bytes = self.memory_bytes() + self.store.data().call.input_bytes();
+        let covered = reserved.cover(Purpose::Scripts, bytes.saturating_sub(FREE_BYTES));
+        covered.map_err(|_| NO_MEMORY)
     }
 
     /// Settles the last slice. The new one also has the fuel that the next instruction requires.
