@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ferrokit_fulltext::Task;
 use ferrokit_module::env::{Clock, Env};
+use ferrokit_module::work::Holding;
 use ferrokit_module::{Refusal, Result, pace};
 use ferrokit_primitives::pace::Pacer;
 
@@ -13,19 +14,28 @@ use crate::refusals::{self, TIMEOUT, refusal};
 
 /// The work of a step that takes about 0.1 ms. One row or one key is 1.
 pub(crate) const STEP: usize = 32;
+/// The bytes of a row leave out the spare room of its lists, and the keys by which it is sorted.
+const RESERVED_PER_BYTE: usize = 2;
 
 pub(crate) struct Pace {
     clock: Arc<dyn Clock>,
     deadline: Option<Duration>,
     pacer: Pacer<STEP>,
     has_timed_out: bool,
+    memory: Holding,
 }
 
 impl Pace {
     /// A timeout of zero is none.
     pub(crate) fn new(clock: &Arc<dyn Clock>, timeout: Duration) -> Self {
         let deadline = (!timeout.is_zero()).then(|| clock.monotonic().saturating_add(timeout));
-        Self { clock: Arc::clone(clock), deadline, pacer: Pacer::default(), has_timed_out: false }
+        Self {
+            clock: Arc::clone(clock),
+            deadline,
+            pacer: Pacer::default(),
+            has_timed_out: false,
+            memory: Holding::default(),
+        }
     }
 
     /// For work without a deadline, such as that on rows that are at hand.
@@ -40,6 +50,12 @@ impl Pace {
     /// Lets what remains of a query finish, after its timeout.
     pub(crate) fn lift(&mut self) {
         self.deadline = None;
+    }
+
+    /// Keeps the memory of rows with so many bytes reserved, until the query ends. A cursor's rows
+    /// outlast that, and have a limit of their own.
+    pub(crate) fn hold(&mut self, bytes: usize) -> Result<()> {
+        self.memory.raise_to(RESERVED_PER_BYTE * bytes)
     }
 
     /// Counts work that has been done.

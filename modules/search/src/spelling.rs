@@ -107,6 +107,7 @@ impl SpellCheck {
             if bytes > limits.working_bytes_max() {
                 return Err(TOO_LARGE);
             }
+            pace.hold(bytes)?;
             spelling.words.push(checked);
         }
         Ok(spelling)

@@ -274,6 +274,7 @@ impl Rows {
                 Ok(None) => return Ok(true),
                 Err(refusal) => return self.bear(refusal, pace).map(|()| true),
             }
+            pace.hold(self.bytes())?;
         }
         Ok(false)
     }

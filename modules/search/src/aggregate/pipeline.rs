@@ -227,6 +227,7 @@ impl Pipeline {
             self.held_bytes = 0;
             for row in rows {
                 self.push(at + 1, row)?;
+                pace.hold(self.held_bytes)?;
                 pace.after(1).await?;
             }
         }
@@ -277,6 +278,7 @@ impl Pipeline {
             } else {
                 self.push(junction, Row::decode(&mut input)?)?;
             }
+            pace.hold(self.held_bytes)?;
             pace.after(1).await?;
         }
         Ok(())

@@ -154,10 +154,17 @@ impl Delivery {
     }
 
     async fn write(mut self, batch: Batch, rows: Rows, reply: &mut Reply) -> Outcome {
-        let keep =
-            |options| self.cursors.keep(self.cursor_id, Cursor { rows, options }, &self.limits);
-        let cursor_id = self.options.map(keep).transpose()?;
-        write_batch(&batch, cursor_id, self.report, reply, &mut self.pace).await
+        let Some(options) = self.options else {
+            return write_batch(&batch, self.report, reply, &mut self.pace).await;
+        };
+        reply.array(2);
+        write_batch(&batch, self.report, reply, &mut self.pace).await?;
+        // If the batch is lost, the cursor must be too. Its client would read on behind a gap.
+        if !reply.has_overflowed() {
+            let id = self.cursors.keep(self.cursor_id, Cursor { rows, options }, &self.limits)?;
+            reply.integer(id.cast_signed());
+        }
+        Ok(())
     }
 }
 

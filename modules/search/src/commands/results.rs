@@ -138,12 +138,10 @@ fn write_hit(search: &Search, hit: &Hit, reply: &mut Reply, name: fn(&mut Reply,
 
 pub(super) async fn write_batch(
     batch: &Batch,
-    cursor_id: Option<u64>,
     report: Option<Report>,
     reply: &mut Reply,
     pace: &mut Pace,
 ) -> Outcome {
-    cursor_id.iter().for_each(|_| reply.array(2));
     write_head(batch.total, batch.rows.len(), 1, report.as_ref(), reply);
     for row in &batch.rows {
         write_result(1, reply, |reply, name| {
@@ -153,6 +151,5 @@ pub(super) async fn write_batch(
         pace.after(1).await?;
     }
     write_tail(batch.total, batch.has_timed_out, report, reply);
-    cursor_id.iter().for_each(|id| reply.integer(id.cast_signed()));
     Ok(())
 }

@@ -43,6 +43,7 @@ impl Part {
             if bytes > bytes_max {
                 return Err(TOO_LARGE);
             }
+            pace.hold(bytes)?;
             self.documents.insert(candidate.key.clone(), row);
         }
         Ok(())

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use ferrokit_fulltext::Language;
 use ferrokit_json::{self as json, ValueRef, View};
 use ferrokit_module::failure::ErrorKind;
-use ferrokit_module::{Db, Refusal, RefusalKind, Result, pace};
+use ferrokit_module::{Db, Refusal, RefusalKind, Result, pace, work};
 use ferrokit_vectors::{Codec, Vector, VectorError};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
@@ -67,6 +67,8 @@ impl Reader {
             Err(Refusal::Engine(error)) if error.kind() != ErrorKind::Corruption => {
                 return Err(error.into());
             }
+            // The query that catches up lacks memory. That is no fault of the document.
+            Err(refusal) if work::check().is_err() => return Err(refusal),
             Err(refusal) => return Ok(Some(refusal.to_string())),
         }
         let filled = self.inputs.fill(document, schema, key);

@@ -100,6 +100,7 @@ pub(super) async fn gather(
         if bytes > plan.limits.working_bytes_max() {
             return Err(TOO_LARGE);
         }
+        pace.hold(bytes)?;
         gathered.leaves.push(ids);
     }
     Ok(gathered)

@@ -182,6 +182,7 @@ impl<'r> Run<'r> {
             if bytes > self.prepared.limits.working_bytes_max() {
                 return Err(TOO_LARGE);
             }
+            pace.hold(bytes + hits.hits.len() * size_of::<Hit>())?;
             hits.hits.push(hit);
         }
         Ok(())
