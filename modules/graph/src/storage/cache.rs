@@ -1,6 +1,7 @@
 //! [`Cache`]: copies of the table's entries for one query. Their changes are written back late.
 
 use ferrokit_cypher::Result;
+use ferrokit_module::work::Holding;
 use foldhash::HashMap;
 
 use super::format::keys::Key;
@@ -16,6 +17,8 @@ pub(super) struct Cache {
     /// No entry has the default key.
     last: (Key, Place),
     bytes: usize,
+    /// It stays at the most that the cache has held, since a flushed one fills again.
+    memory: Holding,
 }
 
 struct Slot {
@@ -65,6 +68,7 @@ impl Cache {
         self.bytes -= slot.bytes.capacity();
         let outcome = change(&mut slot.bytes);
         self.bytes += slot.bytes.capacity();
+        self.reserve();
         Ok(outcome)
     }
 
@@ -76,7 +80,15 @@ impl Cache {
         self.bytes += BYTES_PER_SLOT + bytes.capacity();
         self.slots.push(Slot { key, bytes, is_changed: false });
         self.places.insert(key, place);
+        self.reserve();
         Ok(place)
+    }
+
+    /// Without memory, the query ends at its next pause or at its commit.
+    #[inline]
+    fn reserve(&mut self) {
+        // The list and the map of the slots grow by doubling.
+        _ = self.memory.raise_to(self.bytes + self.slots.len() * BYTES_PER_SLOT);
     }
 
     #[inline]

@@ -41,6 +41,8 @@ pub(super) async fn all<'p>(editor: &mut Editor<'_, '_>, path: &'p Path) -> Resu
     });
     let numbered = |(number, steps)| Location { steps: Cow::Owned(steps), number };
     let mut locations: Locations<'p> = found.await?.into_iter().enumerate().map(numbered).collect();
+    let steps: usize = locations.iter().map(|location| location.steps.len()).sum();
+    editor.memory.add(size_of_val(locations.as_slice()) + steps * size_of::<Step>())?;
     locations.sort_by(|left, right| right.steps.cmp(&left.steps));
     Ok(locations)
 }

@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 
 use bytes::Bytes;
 use ferrokit_module::types::ValueReader;
+use ferrokit_module::work::Holding;
 use ferrokit_module::{Db, Result};
 
 use super::Outcomes;
@@ -44,11 +45,13 @@ async fn open<'c>(
 struct Answer {
     bytes: usize,
     pacer: Pacer,
+    memory: Holding,
 }
 
 impl Answer {
     async fn add(&mut self, bytes: usize) -> Result<()> {
         self.bytes += bytes;
+        self.memory.add(Holding::bytes_of_copy(bytes))?;
         self.pacer.spend(bytes).await;
         if self.bytes > ANSWER_BYTES_MAX { Err(ANSWER_TOO_LARGE) } else { Ok(()) }
     }

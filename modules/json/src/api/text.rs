@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use ferrokit_module::types::ValueReader;
+use ferrokit_module::work::Holding;
 use ferrokit_module::{Db, Result};
 
 use super::no_such_path;
@@ -58,20 +59,22 @@ async fn collect_and_print(
     let Some(mut selection) = selection(&mut reader)? else { return Ok(None) };
     let is_legacy = paths.iter().all(Path::is_legacy);
     let mut answer = Vec::new();
+    let mut memory = Holding::default();
     if let [path] = paths {
-        collect(&mut selection, path, is_legacy, &mut answer).await?;
+        collect(&mut selection, path, is_legacy, &mut answer, &mut memory).await?;
     } else {
         let object = Open::begin(&mut answer, tag::OBJECT);
         let mut seen = HashSet::new();
         for path in paths {
             if seen.insert(path.text()) {
                 packed::push_sized(&mut answer, path.text().as_bytes());
-                collect(&mut selection, path, is_legacy, &mut answer).await?;
+                collect(&mut selection, path, is_legacy, &mut answer, &mut memory).await?;
             }
         }
         object.end(&mut answer);
     }
     // Writers need not wait for the printing.
+    drop(selection);
     drop(reader);
     print_paced(&answer, layout).await.map(Some)
 }
@@ -82,16 +85,17 @@ async fn collect(
     path: &Path,
     is_legacy: bool,
     answer: &mut Vec<u8>,
+    memory: &mut Holding,
 ) -> Result<()> {
     let values = selection.values(path).await?;
     if is_legacy {
         let first = values.first().ok_or_else(|| no_such_path(path, ""))?;
-        return stored::load_into(selection.reader, first, answer).await;
+        return stored::load_into(selection.reader, first, answer, memory).await;
     }
     let array = Open::begin(answer, tag::ARRAY);
     let mut pacer = Pacer::default();
     for value in values {
-        stored::load_into(selection.reader, &value, answer).await?;
+        stored::load_into(selection.reader, &value, answer, memory).await?;
         pacer.spend(value.len()).await;
     }
     array.end(answer);

@@ -1,6 +1,7 @@
 //! The handlers of the commands that read.
 
 use ferrokit_module::replies::strings;
+use ferrokit_module::work::Holding;
 use ferrokit_module::{Call, Outcome, Protocol, Refusal, Reply, unless_wrong_type};
 use smallvec::SmallVec;
 
@@ -46,6 +47,7 @@ pub(super) async fn get(call: &mut Call<'_>) -> Outcome {
         };
     }
     let text = api::get(&mut call.db, call.args.at(1), &paths, layout).await?;
+    let _memory = Holding::of(text.as_ref().map_or(0, Vec::capacity))?;
     call.reply.bulk_or_null(text.as_deref());
     Ok(())
 }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ferrokit_module::Result;
 use ferrokit_module::types::ValueReader;
+use ferrokit_module::work::Holding;
 use regex::bytes::Regex;
 
 use self::slices::Slice;
@@ -28,6 +29,10 @@ use crate::value::packed::{self, Pairs, Values, tag};
 
 /// What a look at a value counts beside its bytes.
 const VISIT_BYTES: usize = 8;
+/// What a node takes beside its value: its place in a growing list, and in the list of results.
+const NODE_BYTES: usize = 3 * size_of::<Node>();
+/// What its trail adds, with the location that is made of it.
+const TRAIL_BYTES: usize = 256;
 
 /// The evaluation of one command's paths.
 pub(crate) struct Selection<'s, 'c> {
@@ -35,6 +40,9 @@ pub(crate) struct Selection<'s, 'c> {
     root: Bytes,
     work_left: u64,
     pacer: Pacer,
+    /// The memory of the nodes that the running queries have listed, and the most that this has been.
+    listed_bytes: usize,
+    memory: Holding,
     /// The values of the path's operands that begin with `$`, by their numbers.
     absolute_operands: HashMap<usize, Vec<Bytes>>,
     /// The patterns that were compiled during the evaluation, and whether they must match a whole
@@ -81,6 +89,8 @@ impl<'s, 'c> Selection<'s, 'c> {
             root,
             work_left: work_max(document_bytes),
             pacer: Pacer::default(),
+            listed_bytes: 0,
+            memory: Holding::default(),
             absolute_operands: HashMap::new(),
             patterns: HashMap::new(),
         }
@@ -109,7 +119,10 @@ impl<'s, 'c> Selection<'s, 'c> {
     }
 
     async fn values_from(&mut self, value: Bytes, query: &Query) -> Result<Vec<Bytes>> {
+        let listed_bytes = self.listed_bytes;
         let nodes = self.run(Node { value, trail: None }, query).await?;
+        // A filter runs a query for each candidate, and drops its values before the next.
+        self.listed_bytes = listed_bytes;
         Ok(nodes.into_iter().map(|node| node.value).collect())
     }
 
@@ -151,7 +164,7 @@ impl<'s, 'c> Selection<'s, 'c> {
         self.spend(0).await?;
         match selector {
             Selector::Child(step) => match self.child(node, step).await? {
-                Some(child) => push(out, child),
+                Some(child) => self.push(out, child),
                 None => Ok(()),
             },
             Selector::Wildcard => self.children(node, |_| true, out).await,
@@ -170,7 +183,7 @@ impl<'s, 'c> Selection<'s, 'c> {
                 self.children(node, |_| true, &mut candidates).await?;
                 for candidate in candidates {
                     if self.holds(filter, &candidate.value).await? {
-                        push(out, candidate)?;
+                        self.push(out, candidate)?;
                     }
                 }
                 Ok(())
@@ -214,7 +227,7 @@ impl<'s, 'c> Selection<'s, 'c> {
                 for (name, value) in Pairs(&members) {
                     if is_wanted(value) {
                         let step = || Step::Name(members.slice_ref(name));
-                        push(out, parent.child(members.slice_ref(value), step))?;
+                        self.push(out, parent.child(members.slice_ref(value), step))?;
                     }
                     self.spend(0).await?;
                 }
@@ -237,13 +250,27 @@ impl<'s, 'c> Selection<'s, 'c> {
             let first = index;
             for element in Values(&leaf) {
                 if is_wanted(index, element) {
-                    push(out, array.child(leaf.slice_ref(element), || Step::Index(index as i64)))?;
+                    self.push(
+                        out,
+                        array.child(leaf.slice_ref(element), || Step::Index(index as i64)),
+                    )?;
                 }
                 index += 1;
             }
             self.spend(leaf.len() + (index - first) * VISIT_BYTES).await?;
         }
         Ok(())
+    }
+
+    #[inline]
+    fn push(&mut self, nodes: &mut Vec<Node>, node: Node) -> Result<()> {
+        if nodes.len() == MATCHES_MAX {
+            return Err(TOO_MANY_MATCHES);
+        }
+        let trail_bytes = if node.trail.is_some() { TRAIL_BYTES } else { 0 };
+        self.listed_bytes += NODE_BYTES + trail_bytes + node.value.len();
+        nodes.push(node);
+        self.memory.raise_to(self.listed_bytes)
     }
 
     /// Counts a visit that has copied or searched so many bytes.
@@ -258,12 +285,4 @@ impl<'s, 'c> Selection<'s, 'c> {
 
 fn is_container(value: &[u8]) -> bool {
     matches!(Kind::of(value), Kind::Array | Kind::Object)
-}
-
-fn push(nodes: &mut Vec<Node>, node: Node) -> Result<()> {
-    if nodes.len() == MATCHES_MAX {
-        return Err(TOO_MANY_MATCHES);
-    }
-    nodes.push(node);
-    Ok(())
 }

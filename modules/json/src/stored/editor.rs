@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ferrokit_module::Result;
 use ferrokit_module::types::{ValueReader, ValueWriter};
+use ferrokit_module::work::Holding;
 use smallvec::SmallVec;
 
 use super::entries::Id;
@@ -23,6 +24,8 @@ pub(crate) struct Editor<'e, 'c> {
     root: Option<Bytes>,
     is_modified: bool,
     pacer: Pacer,
+    /// That of the locations to change.
+    pub(crate) memory: Holding,
 }
 
 /// A stored value with the way to it. Any other change of the document invalidates it.
@@ -44,6 +47,7 @@ impl<'e, 'c> Editor<'e, 'c> {
             root: state.map(|it| Bytes::copy_from_slice(it.root)),
             is_modified: false,
             pacer: Pacer::default(),
+            memory: Holding::default(),
             writer,
         })
     }

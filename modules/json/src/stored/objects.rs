@@ -10,7 +10,9 @@ use std::borrow::Cow;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use ferrokit_module::pace;
 use ferrokit_module::types::ValueReader;
+use ferrokit_module::work::Holding;
 use ferrokit_module::{End, Result};
 
 use super::entries::{self, ID_BYTES, Id, Part};
@@ -82,6 +84,7 @@ async fn long_members(
 ) -> Result<Option<Vec<u8>>> {
     let mut by_name = Vec::new();
     let mut places = Vec::new();
+    let mut memory = Holding::default();
     let mut collect = |name: &[u8], entry: &[u8]| {
         let Some((ordinal, value)) = entry.split_first_chunk() else {
             return ControlFlow::Break(());
@@ -91,6 +94,8 @@ async fn long_members(
         if by_name.len() > bytes_max {
             return ControlFlow::Break(());
         }
+        // Each member is in a growing list by its name, and then in the result.
+        memory.note(Holding::bytes_of_copy(3 * (by_name.len() - start)));
         places.push((Id(*ordinal).number(), start..by_name.len()));
         ControlFlow::Continue(())
     };
@@ -98,7 +103,7 @@ async fn long_members(
     if places.len() < object.len {
         return Ok(None);
     }
-    places.sort_unstable_by_key(|(ordinal, _)| *ordinal);
+    pace::sort_by(&mut places, |left, right| left.0.cmp(&right.0)).await?;
     let mut members = Vec::with_capacity(by_name.len());
     let mut pacer = Pacer::default();
     for (_, place) in places {

@@ -5,6 +5,7 @@ use std::pin::Pin;
 
 use ferrokit_module::Result;
 use ferrokit_module::types::ValueReader;
+use ferrokit_module::work::Holding;
 
 use super::{Editor, INLINE_BYTES_MAX, arrays, objects, strings};
 use crate::limits::ANSWER_BYTES_MAX;
@@ -28,30 +29,33 @@ pub(crate) fn is_self_contained(value: &[u8]) -> bool {
 /// Reads all of a stored value into memory.
 pub(crate) async fn load(reader: &mut ValueReader<'_>, value: &[u8]) -> Result<Value> {
     let mut out = Vec::with_capacity(value.len());
-    load_into(reader, value, &mut out).await?;
+    load_into(reader, value, &mut out, &mut Holding::default()).await?;
     Ok(Value(out))
 }
 
-/// Appends the packed form of a stored value.
+/// Appends the packed form of a stored value. `memory` is that of `out`.
 pub(crate) async fn load_into(
     reader: &mut ValueReader<'_>,
     value: &[u8],
     out: &mut Vec<u8>,
+    memory: &mut Holding,
 ) -> Result<()> {
     if out.len() > ANSWER_BYTES_MAX {
         return Err(ANSWER_TOO_LARGE);
     }
+    memory.raise_to(2 * (out.len() + value.len()))?;
     if is_self_contained(value) {
         out.extend_from_slice(value);
         return Ok(());
     }
-    load_parts(reader, value, out).await
+    load_parts(reader, value, out, memory).await
 }
 
 fn load_parts<'a>(
     reader: &'a mut ValueReader<'_>,
     value: &'a [u8],
     out: &'a mut Vec<u8>,
+    memory: &'a mut Holding,
 ) -> Recursive<'a, ()> {
     Box::pin(async move {
         let mut pacer = Pacer::default();
@@ -62,21 +66,24 @@ fn load_parts<'a>(
                 let mut leaves = arrays::Leaves::new(value, 0..arrays::len(value));
                 while let Some(leaf) = leaves.next(reader).await? {
                     for element in Values(&leaf) {
-                        load_into(reader, element, out).await?;
+                        load_into(reader, element, out, memory).await?;
                     }
                     pacer.spend(leaf.len()).await;
                 }
             }
             Kind::Object => {
                 open = Open::begin(out, tag::OBJECT);
-                for (name, child) in Pairs(&objects::members(reader, value).await?) {
+                let members = objects::members(reader, value).await?;
+                let _of_members = Holding::of(members.len())?;
+                for (name, child) in Pairs(&members) {
                     packed::push_sized(out, name);
-                    load_into(reader, child, out).await?;
+                    load_into(reader, child, out, memory).await?;
                     pacer.spend(child.len()).await;
                 }
             }
             _ => {
                 open = Open::begin(out, tag::STRING);
+                memory.raise_to(2 * (out.len() + strings::len(value)))?;
                 strings::read_long(reader, value, out).await?;
             }
         }

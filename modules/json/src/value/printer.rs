@@ -2,11 +2,12 @@
 
 use ferrokit_module::Result;
 use ferrokit_module::pace::give_way;
+use ferrokit_module::work::Holding;
 use smallvec::SmallVec;
 
 use super::Number;
 use super::packed::{self, tag};
-use crate::limits::ANSWER_BYTES_MAX;
+use crate::limits::{ANSWER_BYTES_MAX, DEPTH_MAX};
 use crate::pacer::TURN_BYTES;
 use crate::refusals::ANSWER_TOO_LARGE;
 
@@ -48,12 +49,17 @@ pub(crate) fn print(value: &[u8], out: &mut Vec<u8>) {
 
 /// Returns the text of a value, with pauses if it is long.
 pub(crate) async fn print_paced(value: &[u8], layout: Layout<'_>) -> Result<Vec<u8>> {
-    let mut out = Vec::with_capacity(value.len() + value.len() / 4 + 16);
+    let capacity = value.len() + value.len() / 4 + 16;
+    // A turn may end with a line of the greatest depth.
+    let line_bytes = ANSWER_BYTES_MAX.min(DEPTH_MAX * layout.indent.len());
+    let mut memory = Holding::of(capacity + line_bytes)?;
+    let mut out = Vec::with_capacity(capacity);
     let mut printer = Printer::new(value, layout);
     while !printer.advance(&mut out, TURN_BYTES) {
         if out.len() > ANSWER_BYTES_MAX {
             return Err(ANSWER_TOO_LARGE);
         }
+        memory.raise_to(out.capacity() + line_bytes)?;
         give_way().await;
     }
     Ok(out)

@@ -9,6 +9,7 @@ mod stored;
 mod transfer;
 
 use ferrokit_module::changes::Item;
+use ferrokit_module::work::Holding;
 use ferrokit_module::{Db, End, Result, require};
 
 use self::centroids::Centroid;
@@ -22,6 +23,8 @@ use crate::steps::{add_words, text_of};
 pub const DEFAULT_COMPRESSION: u32 = 100;
 /// The highest compression. A read sorts up to six times as many numbers without a pause.
 pub const COMPRESSION_MAX: u32 = 100_000;
+/// A centroid while it is sorted, or with its knots in a [`Distribution`].
+const BYTES_PER_CENTROID: usize = 64;
 
 /// The options of [`merge`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -99,6 +102,7 @@ pub async fn info(db: &mut Db<'_>, key: &[u8]) -> Result<Info> {
 pub async fn distribution(db: &mut Db<'_>, key: &[u8]) -> Result<Distribution> {
     let mut value = db.read_value::<TDigest>(key).await?;
     let info = Info::of(&value)?;
+    let _memory = Holding::of(value.deque_len() * BYTES_PER_CENTROID)?;
     let mut centroids = stored::centroids(&mut value, &info).await?;
     centroids::merge(&mut centroids, info.compression);
     Ok(Distribution::new(centroids, &info))
@@ -130,7 +134,8 @@ pub async fn merge(
         compression = info(&mut inside, key).await?.compression;
     }
     let mut merged = Info::new(options.compression.unwrap_or(compression))?;
-    let centroids = gather(&mut inside, &inputs, &mut merged).await?;
+    let mut memory = Holding::default();
+    let centroids = gather(&mut inside, &inputs, &mut merged, &mut memory).await?;
     let mut value = inside.write_value::<TDigest>(key).await?;
     stored::replace(&mut value, &mut merged, centroids).await?;
     merged.store(&mut value);
@@ -139,12 +144,18 @@ pub async fn merge(
 }
 
 /// Collects the centroids of digests, and notes their observations in `merged`.
-async fn gather(db: &mut Db<'_>, keys: &[&[u8]], merged: &mut Info) -> Result<Vec<Centroid>> {
+async fn gather(
+    db: &mut Db<'_>,
+    keys: &[&[u8]],
+    merged: &mut Info,
+    memory: &mut Holding,
+) -> Result<Vec<Centroid>> {
     let mut all = Vec::new();
     for key in keys {
         let mut value = db.read_value::<TDigest>(key).await?;
         let info = Info::of(&value)?;
         merged.note(info.min, info.max, info.observations)?;
+        memory.raise_to((all.len() + value.deque_len()) * BYTES_PER_CENTROID)?;
         all.extend(stored::centroids(&mut value, &info).await?);
         if all.len() as u64 > merged.capacity() {
             centroids::merge(&mut all, merged.compression);

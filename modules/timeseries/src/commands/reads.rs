@@ -24,7 +24,8 @@ pub(super) async fn get(call: &mut Call<'_>) -> Outcome {
 
 pub(super) async fn range(call: &mut Call<'_>, is_reversed: bool) -> Outcome {
     let mut request = RangeRequest::parse(&mut Words::new(call.args, 2), is_reversed, 1)?;
-    let rows = read::range(&mut call.db, call.args.at(1), request.query(0)?).await?;
+    let mut budget = Budget::new();
+    let rows = range_within(&mut call.db, call.args.at(1), request.query(0)?, &mut budget).await?;
     Values::default().rows(call.reply, &rows, false).await;
     Ok(())
 }
@@ -41,7 +42,8 @@ pub(super) async fn joined_range(call: &mut Call<'_>, is_reversed: bool) -> Outc
     for (index, key) in keys.iter().enumerate() {
         series.push(range_within(&mut call.db, key, request.query(index)?, &mut budget).await?);
     }
-    let rows = join(&series, request.query(0)?).await?;
+    let mut of_joined = Budget::new();
+    let rows = join(&series, request.query(0)?, &mut of_joined).await?;
     Values::default().rows(call.reply, &rows, true).await;
     Ok(())
 }

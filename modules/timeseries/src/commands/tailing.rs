@@ -8,7 +8,7 @@ use super::range_request::count;
 use super::replies::Values;
 use super::words::Words;
 use crate::errors::request_refusals;
-use crate::read::{self, Query, Rows};
+use crate::read::{self, Budget, Query, Rows};
 
 request_refusals! {
     BAD_TIMEOUT = "the timeout of BLOCK must be a nonnegative integer";
@@ -57,22 +57,31 @@ pub(super) async fn read(call: &mut Call<'_>) -> Outcome {
         None => request.start.resolve(call, exists).await?,
     };
     if let Some(block) = request.block.filter(|_| call.may_wait && !is_removed)
-        && rows(call, exists, from, Some(block.count_min)).await?.len() < block.count_min
+        && rows(call, exists, from, Some(block.count_min), &mut Budget::new()).await?.len()
+            < block.count_min
     {
         let timeout = Some(Duration::from_millis(block.timeout_millis)).filter(|it| !it.is_zero());
         call.wait_for_keys(timeout, Progress { from, has_seen_key: exists });
         return Ok(());
     }
-    let rows = rows(call, exists, from, request.count_max).await?;
+    let mut budget = Budget::new();
+    let rows = rows(call, exists, from, request.count_max, &mut budget).await?;
     Values::default().rows(call.reply, &rows, false).await;
     Ok(())
 }
 
-async fn rows(call: &mut Call<'_>, exists: bool, from: u64, count: Option<usize>) -> Result<Rows> {
+async fn rows(
+    call: &mut Call<'_>,
+    exists: bool,
+    from: u64,
+    count: Option<usize>,
+    budget: &mut Budget,
+) -> Result<Rows> {
     if !exists {
         return Ok(Rows::new(1));
     }
-    read::range(&mut call.db, call.args.at(1), &Query { from, count, ..Query::default() }).await
+    let query = Query { from, count, ..Query::default() };
+    read::range_within(&mut call.db, call.args.at(1), &query, budget).await
 }
 
 impl Request {

@@ -1,6 +1,7 @@
 //! The handlers of the commands that write.
 
 use ferrokit_module::replies::unsigned;
+use ferrokit_module::work::Holding;
 use ferrokit_module::{Access, Call, Frontend, Outcome, Refusal, Result, require};
 
 use super::settings::{options, policy};
@@ -103,6 +104,8 @@ pub(super) async fn add_many(call: &mut Call<'_>) -> Outcome {
         };
         Ok(Write { key: call.args.at(index), change, if_absent: None })
     };
+    let bytes_per_sample = 3 * size_of::<Result<Write<'_>>>() + size_of::<Result<u64>>();
+    let _memory = Holding::of(call.args.len() / 3 * bytes_per_sample)?;
     let parsed: Vec<Result<Write<'_>>> = (1..call.args.len()).step_by(3).map(parse).collect();
     let writes: Vec<_> = parsed.iter().flatten().copied().collect();
     let frontend = call.frontend;

@@ -51,10 +51,9 @@ impl Group {
 }
 
 /// One row for each timestamp, with the values of all series side by side. NaN fills the gaps.
-pub(crate) async fn join(series: &[Rows], query: &Query) -> Result<Rows> {
+pub(crate) async fn join(series: &[Rows], query: &Query, budget: &mut Budget) -> Result<Rows> {
     let mut joined = Rows::new(series.iter().map(Rows::width).sum());
     let mut rests = Vec::from_iter(series.iter().map(|rows| rows.iter().peekable()));
-    let mut budget = Budget::new();
     let mut pacer = Pacer::default();
     let mut row = Vec::new();
     while joined.len() < query.rows_max() {

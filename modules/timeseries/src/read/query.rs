@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use ferrokit_module::work::Holding;
 use ferrokit_module::{End, Result, require};
 
 use crate::aggregate::{Aggregator, Bucket, Buckets};
@@ -11,6 +12,8 @@ use crate::stored::Selection;
 
 /// The most values in the result of one request. A result lies in memory.
 pub const VALUES_MAX: usize = 10_000_000;
+/// A value and its timestamp, in lists that grow by doubling.
+const BYTES_PER_VALUE: usize = 32;
 
 /// Which samples a read wants. The default is all, from the earliest on.
 #[derive(Debug, Clone, PartialEq)]
@@ -67,7 +70,13 @@ pub struct Rows {
 }
 
 /// How many more values a request may hold.
-pub(crate) struct Budget(usize);
+pub(crate) struct Budget {
+    left: usize,
+    /// That of the most values that it has held at once.
+    of_values: Holding,
+    /// That of the keys and labels that it holds.
+    pub(crate) of_names: Holding,
+}
 
 impl Default for Query {
     fn default() -> Self {
@@ -162,18 +171,20 @@ impl Rows {
 
 impl Budget {
     pub(crate) fn new() -> Self {
-        Self(VALUES_MAX)
+        Self { left: VALUES_MAX, of_values: Holding::default(), of_names: Holding::default() }
     }
 
     pub(crate) fn check(&self, values: usize) -> Result<()> {
-        require(values <= self.0, TOO_MANY_VALUES)
+        require(values <= self.left, TOO_MANY_VALUES)
     }
 
     pub(crate) fn spend(&mut self, values: usize) -> Result<()> {
-        self.check(values).map(|()| self.0 -= values)
+        self.check(values)?;
+        self.left -= values;
+        self.of_values.raise_to(VALUES_MAX.saturating_sub(self.left) * BYTES_PER_VALUE)
     }
 
     pub(crate) fn refund(&mut self, values: usize) {
-        self.0 += values;
+        self.left += values;
     }
 }

@@ -35,7 +35,7 @@ pub(super) async fn similar(call: &mut Call<'_>) -> Outcome {
     let options = SearchOptions { filter: request.filter.as_ref(), ..request.options };
     match operations::similar(&mut call.db, call.args.at(1), probe, options).await? {
         Some(found) => {
-            write_matches(call.reply, &found, request.with_scores, options.with_attributes);
+            write_matches(call.reply, found, request.with_scores, options.with_attributes).await;
         }
         None => call.reply.array(0),
     }
@@ -125,7 +125,9 @@ pub(super) async fn links(call: &mut Call<'_>) -> Outcome {
     match operations::links(&mut call.db, call.args.at(1), call.args.at(2)).await? {
         Some(levels) => {
             call.reply.array(levels.len());
-            levels.iter().for_each(|level| write_matches(call.reply, level, with_scores, false));
+            for level in levels {
+                write_matches(call.reply, level, with_scores, false).await;
+            }
         }
         None => call.reply.null(),
     }
@@ -189,7 +191,12 @@ impl<'r> Names<'r> {
     }
 }
 
-fn write_matches(reply: &mut Reply, matches: &[Match], with_scores: bool, with_attributes: bool) {
+async fn write_matches(
+    reply: &mut Reply,
+    matches: Vec<Match>,
+    with_scores: bool,
+    with_attributes: bool,
+) {
     let details = usize::from(with_scores) + usize::from(with_attributes);
     let is_map = details > 0 && reply.protocol() == Protocol::Resp3;
     if is_map {
@@ -197,7 +204,7 @@ fn write_matches(reply: &mut Reply, matches: &[Match], with_scores: bool, with_a
     } else {
         reply.array(matches.len() * (1 + details));
     }
-    for found in matches {
+    let write = |reply: &mut Reply, found: &Match| {
         reply.bulk(&found.name);
         if is_map && details == 2 {
             reply.array(2);
@@ -208,7 +215,9 @@ fn write_matches(reply: &mut Reply, matches: &[Match], with_scores: bool, with_a
         if with_attributes {
             reply.bulk_or_null(found.attributes.as_deref());
         }
-    }
+    };
+    let len_of = |found: &Match| found.name.len() + found.attributes.as_ref().map_or(0, Vec::len);
+    replies::each(reply, matches, len_of, write).await;
 }
 
 fn name_of(quantization: Quantization) -> &'static str {

@@ -2,12 +2,16 @@
 
 use std::ops::Bound;
 
+use ferrokit_module::work::Holding;
 use ferrokit_module::{Command, Refusal, Result};
 use ferrokit_vectors::{MAX_DIMENSIONS, Quantization};
 
 use crate::filter::Filter;
 use crate::operations::{AddOptions, SearchOptions};
 use crate::refusals::{INVALID_DEGREE, INVALID_EPSILON, INVALID_VECTOR, INVALID_WIDTH};
+
+/// In a list such as `[1,2]`, two bytes become a value in a list that grows by doubling.
+const BYTES_PER_FILTER_BYTE: usize = 32;
 
 /// The arguments of a request that are not yet read.
 struct Arguments<'a> {
@@ -107,6 +111,7 @@ pub(super) struct Similarity<'a> {
     pub(super) element: Option<&'a [u8]>,
     pub(super) vector: Vec<f32>,
     pub(super) filter: Option<Filter>,
+    of_filter: Holding,
     pub(super) with_scores: bool,
     /// All but the filter.
     pub(super) options: SearchOptions<'static>,
@@ -118,7 +123,14 @@ impl<'a> Similarity<'a> {
         let element = args.option("ELE");
         let vector = if element.is_some() { Vec::new() } else { args.vector()? };
         let options = SearchOptions::default();
-        let mut request = Self { element, vector, filter: None, with_scores: false, options };
+        let mut request = Self {
+            element,
+            vector,
+            filter: None,
+            of_filter: Holding::default(),
+            with_scores: false,
+            options,
+        };
         while args.left() > 0 {
             request.parse_option(&mut args)?;
         }
@@ -144,6 +156,7 @@ impl<'a> Similarity<'a> {
             let epsilon = args.args.float(args.next - 1).map_err(|_| INVALID_EPSILON)?;
             self.options.epsilon = Some(epsilon);
         } else if let Some(text) = args.option("FILTER") {
+            self.of_filter.raise_to(text.len() * BYTES_PER_FILTER_BYTE)?;
             self.filter = Some(Filter::parse(text)?);
         } else if !args.flag("NOTHREAD") {
             // NOTHREAD asks for the client's own thread, which every VSIM runs on.

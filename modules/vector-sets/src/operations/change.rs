@@ -1,10 +1,12 @@
 //! VADD, VREM and VSETATTR.
 
 use ferrokit_module::types::ValueWriter;
+use ferrokit_module::work::Holding;
 use ferrokit_module::{Db, Result};
 use ferrokit_vectors::{MAX_DIMENSIONS, Quantization, Shape};
 
 use super::inspect::find;
+use super::search::bytes_of_walk;
 use super::{MAX_WIDTH, widened};
 use crate::projection::project;
 use crate::refusals::{
@@ -132,6 +134,7 @@ pub(crate) async fn add_from(
     }
     let point = Point::new(&header.codec, &numbers, name)?;
     let width = options.width.max(header.degree);
+    let _memory = Holding::of(bytes_of_walk(width.min(value.tree_len())))?;
     let known = node_of(&mut value, name).await?;
     if !value.exists() && header.projection != Projection::Randomized {
         // The VADD of a client would give the copy another projection.

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use ferrokit_module::types::ValueReader;
+use ferrokit_module::work::Holding;
 use ferrokit_module::{Db, Result};
 use ferrokit_vectors::graph::{Nearest, Nodes, Walk};
 use ferrokit_vectors::{Neighbor, Vector};
@@ -94,6 +95,8 @@ pub async fn similar(
     let address = Address::new(db, key);
     let mut value = db.read_value::<VectorSetType>(key).await?;
     let Some(header) = Header::read(&value)? else { return Ok(None) };
+    let kept_nodes = options.width.max(options.count).min(value.tree_len());
+    let _memory = Holding::of(bytes_of_walk(kept_nodes))?;
     let mut session = Session::open(address, &mut value, header, IfAhead::Leave).await?;
     let query = query_of(&mut session, &mut value, probe).await?;
     let mut search = Search { session: &mut session, value: &mut value, query, options };
@@ -101,6 +104,11 @@ pub async fn similar(
     let matches = describe(&mut session, &mut value, &found, options.with_attributes).await?;
     session.close();
     Ok(Some(matches))
+}
+
+/// A walk has seen a few times as many nodes as it keeps, and has each in a set and a heap.
+pub(super) const fn bytes_of_walk(kept_nodes: usize) -> usize {
+    kept_nodes * 64
 }
 
 async fn query_of(
@@ -136,6 +144,7 @@ pub(super) async fn describe(
     nodes: &[Neighbor],
     with_attributes: bool,
 ) -> Result<Vec<Match>> {
+    let mut memory = Holding::of(nodes.len() * size_of::<Match>())?;
     let mut matches = Vec::with_capacity(nodes.len());
     for (step, nodes) in nodes.chunks(NODES_PER_STEP).enumerate() {
         if step > 0 {
@@ -155,6 +164,7 @@ pub(super) async fn describe(
                 Some(attributes) => attributes.read(value, node.id).await?,
                 None => None,
             };
+            memory.add(name.len() + attributes.as_ref().map_or(0, Vec::len))?;
             matches.push(Match { name, score: 1.0 - f64::from(node.distance) / 2.0, attributes });
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferrokit_module::replies::strings;
+use ferrokit_module::work::Holding;
 use ferrokit_module::{Reply, Result};
 use ferrokit_primitives::sort;
 
@@ -30,12 +31,17 @@ impl<'r> Results<'r> {
     pub(super) async fn add(&mut self, found: Found, budget: &mut Budget) -> Result<()> {
         let Found { key, labels, rows } = found;
         match &self.request.form {
-            Form::Keys => _ = self.words.insert(key),
+            Form::Keys => {
+                budget.of_names.add(Holding::bytes_of_copy(key.len()))?;
+                self.words.insert(key);
+            }
             Form::LabelNames => self.words.extend(labels.iter().map(|(name, _)| name.to_vec())),
             Form::LabelValues(name) => self.words.extend(labels.get(name).map(<[u8]>::to_vec)),
             Form::Ranges { excludes_empty: true, .. } if rows.is_empty() => {}
             Form::Newest { .. } | Form::Ranges { .. } => {
-                _ = self.series.insert(key, (labels, rows))
+                let bytes = key.len() + labels.stored().len() + size_of::<(Labels, Rows)>();
+                budget.of_names.add(Holding::bytes_of_copy(bytes))?;
+                self.series.insert(key, (labels, rows));
             }
             Form::Groups { label, .. } => match labels.get(label) {
                 Some(value) => {
@@ -76,6 +82,9 @@ impl<'r> Results<'r> {
         let described = query.filter(|_| is_resp3(reply));
         entries(reply, self.series.len());
         for (key, (labels, rows)) in self.series {
+            if reply.has_overflowed() {
+                return;
+            }
             entry(reply, &key, 2 + usize::from(described.is_some()));
             let shown = self.request.shown.of(&Vec::from_iter(labels.iter()));
             replies::labels(reply, &shown);
