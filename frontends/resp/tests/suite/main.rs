@@ -20,6 +20,7 @@ mod cost;
 mod faults;
 mod federation;
 mod feeds;
+mod footprint;
 mod full_engine;
 #[cfg(feature = "graph")]
 mod graphs;
