@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod current;
+mod holding;
 mod pool;
 mod reservation;
 mod stoppable;
@@ -20,6 +21,7 @@ mod urgency;
 mod work;
 
 pub use current::{bytes_to_hold, check, large_turn, stop, with_current};
+pub use holding::Holding;
 pub use pool::{Pool, Purpose, Share, Turn};
 pub use reservation::{FREE_BYTES, Reservation};
 pub use stoppable::{

@@ -119,9 +119,7 @@ pub mod host {
 /// A long loop awaits [`pause`](pace::pause) in each step. That returns at once until the thread
 /// has worked for a whole turn.
 pub mod pace {
-    pub use ferrokit_redis::pace::{before, give_way, note_bytes, note_work, pause};
-    #[doc(inline)]
-    pub use ferrokit_redis::types::sort_by;
+    pub use ferrokit_redis::pace::{before, give_way, note_bytes, note_work, pause, sort_by};
 }
 
 /// The memory of a command, and its end before its time.
@@ -131,9 +129,7 @@ pub mod pace {
 /// await before its first commit, and the client then gets an error. Work in several commits calls
 /// [`begin_step`](work::begin_step) between them. Outside a server, nothing is limited or stopped.
 pub mod work {
-    #[doc(inline)]
-    pub use ferrokit_redis::types::Holding;
     pub use ferrokit_work::{
-        Purpose, Reservation, Stop, Turn, begin_step, bytes_to_hold, check, large_turn,
+        Holding, Purpose, Reservation, Stop, Turn, begin_step, bytes_to_hold, check, large_turn,
     };
 }

@@ -55,7 +55,7 @@ impl Pace {
     /// Keeps the memory of rows with so many bytes reserved, until the query ends. A cursor's rows
     /// outlast that, and have a limit of their own.
     pub(crate) fn hold(&mut self, bytes: usize) -> Result<()> {
-        self.memory.raise_to(RESERVED_PER_BYTE * bytes)
+        Ok(self.memory.raise_to(RESERVED_PER_BYTE * bytes)?)
     }
 
     /// Counts work that has been done.

@@ -1,9 +1,9 @@
 //! The algorithm of the LCS command: [`longest_common_subsequence()`] of two strings.
 
 use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_work::Holding;
 
 use super::paced::at_once;
-use crate::extensions::holding::Holding;
 
 const TOO_LARGE: Refusal =
     Refusal::text("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len");

@@ -7,8 +7,7 @@ use std::task::{Context, Poll, Waker};
 
 use ferrokit_primitives::pace::{Pacer, give_way};
 use ferrokit_protocol::refusal::Result;
-
-use crate::extensions::holding::Holding;
+use ferrokit_work::Holding;
 
 /// So many items are sorted without a pause.
 const RUN_LEN: usize = 1024;

@@ -5,13 +5,13 @@ use ferrokit_engine::{
     skipping_damage,
 };
 use ferrokit_protocol::refusal::{Refusal, Result, unless_damaged};
+use ferrokit_work::Holding;
 
 use super::kept_feeds::KeptFeeds;
 use crate::algorithms::{glob, paced};
 use crate::concurrency::Boxed;
 use crate::concurrency::pace::{give_way, note_work};
 use crate::db::Db;
-use crate::extensions::holding::Holding;
 use crate::layout::keyspaces::is_database;
 use crate::write_path::transaction::KeySet;
 use crate::write_path::{Committed, SweepStep, Write};

@@ -2,6 +2,7 @@
 
 use ferrokit_engine::UnixMillis;
 use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_work::Holding;
 
 use crate::collection::Peeked;
 use crate::concurrency::Boxed;
@@ -11,7 +12,6 @@ use crate::db::Db;
 use crate::dump::expiring_fields::FieldWriter;
 use crate::dump::filling::add_elements;
 use crate::dump::{self, Budget, Contents, Dialect, Payload};
-use crate::extensions::holding::Holding;
 use crate::extensions::types::{self, AnyContents};
 use crate::layout::kind::Kind;
 use crate::layout::type_name::KeyType;

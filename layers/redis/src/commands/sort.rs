@@ -8,13 +8,13 @@ use std::ops::ControlFlow;
 
 use ferrokit_protocol::refusal::{Refusal, RefusalKind, Result};
 use ferrokit_protocol::score::parse_sort_weight;
+use ferrokit_work::Holding;
 
 use crate::algorithms::paced;
 use crate::collection::scored::{self, window};
 use crate::collection::{ADDED_AT_ONCE, Deque, End};
 use crate::datatypes::lists;
 use crate::db::Db;
-use crate::extensions::holding::Holding;
 use crate::layout::element::Element;
 use crate::layout::value::Type;
 use crate::listeners::events::{Event, EventClass};

@@ -14,6 +14,8 @@ use std::time::Duration;
 use ferrokit_engine::Clock;
 pub use ferrokit_primitives::pace::give_way;
 
+pub use crate::algorithms::paced::sort_by;
+
 /// How long a thread works without a pause. It is short, because an executor may look at its timers
 /// only after some dozens of polls.
 const TURN: Duration = Duration::from_micros(100);

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use ferrokit_engine::{Entry, Span};
 use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_work::Holding;
 
 use super::strings::StringEntry;
 use super::strings::parts::{
@@ -16,7 +17,6 @@ use crate::algorithms::bits::{
 };
 use crate::concurrency::pace::note_bytes;
 use crate::db::{Db, ManyVisitor};
-use crate::extensions::holding::Holding;
 use crate::layout::type_name::KeyType;
 use crate::layout::value::StringWriter;
 use crate::listeners::events::Event;
@@ -55,8 +55,8 @@ impl ManyVisitor for BitOpVisitor {
 
     fn visit(&mut self, index: usize, entry: Entry<'_>) {
         let Ok(memory) = &mut self.memory else { return };
-        if let Err(refusal) = memory.raise_to(COPIES_OF_RESULT * entry.value.len()) {
-            self.memory = Err(refusal);
+        if let Err(stop) = memory.raise_to(COPIES_OF_RESULT * entry.value.len()) {
+            self.memory = Err(stop.into());
             return;
         }
         note_bytes(entry.value.len());

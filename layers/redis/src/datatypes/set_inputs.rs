@@ -5,6 +5,7 @@ use std::collections::HashSet;
 
 use ferrokit_primitives::sort;
 use ferrokit_protocol::refusal::Result;
+use ferrokit_work::Holding;
 
 use super::sets::SetOperation;
 use super::sorted_sets::{Combination, InputScores, Scored, bytes_of_members};
@@ -12,7 +13,6 @@ use crate::collection::Collection;
 use crate::collection::scored::{self, VisitScored};
 use crate::collection::sections::MEMBERS;
 use crate::db::Db;
-use crate::extensions::holding::Holding;
 use crate::layout::value::Type;
 
 /// Members that are read from an input at a time.

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use ferrokit_protocol::integer::parse_integer;
 use ferrokit_protocol::refusal::Result;
+use ferrokit_work::Holding;
 
 use super::set_inputs::{SetInputs, TABLE_BYTES_PER_MEMBER};
 use super::sorted_sets::Combination;
@@ -12,7 +13,6 @@ use crate::collection::sections::MEMBERS;
 use crate::collection::{ADDED_AT_ONCE, Collection};
 use crate::concurrency::Boxed;
 use crate::db::{Db, VisitBytes};
-use crate::extensions::holding::Holding;
 use crate::layout::changes::Item;
 use crate::layout::header::Encoding;
 use crate::layout::value::Type;

@@ -3,8 +3,9 @@
 //! A count never reserves memory: elements are added as they are found. But compression multiplies
 //! the elements, and the entries of a stream can all refer to the same long field names.
 
+use ferrokit_work::Holding;
+
 use super::{DumpError, require};
-use crate::extensions::holding::Holding;
 
 /// What the contents of any payload may take.
 const BASE_BYTES: usize = 16 << 20;

@@ -6,7 +6,7 @@
 //! | `lllddddd dddddddd` | l + 2 bytes, l from 1 to 6, from d + 1 bytes back |
 //! | `111ddddd mmmmmmmm dddddddd` | m + 9 bytes from d + 1 bytes back |
 
-use crate::extensions::holding::Holding;
+use ferrokit_work::Holding;
 
 /// The longest run of literals.
 const LITERALS_MAX: usize = 1 << 5;

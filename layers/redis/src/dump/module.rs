@@ -6,11 +6,12 @@
 //! item  = 2 number | 3 float (4) | 4 double (8) | 5 string                      little-endian
 //! ```
 
+use ferrokit_work::Holding;
+
 use super::budget::Budget;
 use super::source::{STRING_BYTES_MAX, Source};
 use super::type_bytes::MODULE;
 use super::{Compression, DumpError, Input, finish, push_number, push_string, require, verify};
-use crate::extensions::holding::Holding;
 use crate::layout::type_name::TypeName;
 
 const VERSION_BITS: u32 = 10;

@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 
 use ferrokit_protocol::refusal::Refusal;
+use ferrokit_work::Holding;
 
 use super::array::{ArrayPart, ArrayReader};
 use super::budget::Budget;
@@ -22,7 +23,6 @@ use super::{
 use crate::algorithms::paced::at_once;
 use crate::collection::Collection;
 use crate::datatypes::streams::{Additions, StreamContents};
-use crate::extensions::holding::Holding;
 use crate::layout::value::Type;
 
 /// A payload of any type.

@@ -2,5 +2,4 @@
 
 mod allotments;
 pub mod commit;
-pub(crate) mod holding;
 pub mod types;

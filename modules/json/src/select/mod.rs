@@ -270,7 +270,7 @@ impl<'s, 'c> Selection<'s, 'c> {
         let trail_bytes = if node.trail.is_some() { TRAIL_BYTES } else { 0 };
         self.listed_bytes += NODE_BYTES + trail_bytes + node.value.len();
         nodes.push(node);
-        self.memory.raise_to(self.listed_bytes)
+        Ok(self.memory.raise_to(self.listed_bytes)?)
     }
 
     /// Counts a visit that has copied or searched so many bytes.

@@ -181,7 +181,7 @@ impl Budget {
     pub(crate) fn spend(&mut self, values: usize) -> Result<()> {
         self.check(values)?;
         self.left -= values;
-        self.of_values.raise_to(VALUES_MAX.saturating_sub(self.left) * BYTES_PER_VALUE)
+        Ok(self.of_values.raise_to(VALUES_MAX.saturating_sub(self.left) * BYTES_PER_VALUE)?)
     }
 
     pub(crate) fn refund(&mut self, values: usize) {

@@ -9,6 +9,7 @@ mod shape;
 use std::ops::ControlFlow;
 
 use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_work::Holding;
 use smallvec::SmallVec;
 
 pub use self::polygon::Polygon;
@@ -18,7 +19,6 @@ use super::sorted_sets::{AddConditions, Added, Scored};
 use crate::algorithms::paced;
 use crate::collection::{Collection, End, scored};
 use crate::db::Db;
-use crate::extensions::holding::Holding;
 use crate::layout::value::Type;
 
 /// The center of a search is a member that the index lacks.

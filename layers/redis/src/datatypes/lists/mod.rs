@@ -7,12 +7,12 @@ mod join;
 use std::ops::{ControlFlow, Range};
 
 use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_work::Holding;
 
 use self::in_head::{pop_in_head, push_in_head};
 pub use self::join::ListEdit;
 use crate::collection::{Collection, Deque, End};
 use crate::db::{Db, VisitBytes};
-use crate::extensions::holding::Holding;
 use crate::layout::changes::Item;
 use crate::layout::element::Element;
 use crate::layout::header::Encoding;

@@ -4,13 +4,13 @@
 use std::collections::HashMap;
 
 use ferrokit_protocol::refusal::Result;
+use ferrokit_work::Holding;
 
 use super::{Scored, commit_result, put_in_order};
 use crate::collection::{ADDED_AT_ONCE, Collection, scored};
 use crate::datatypes::set_inputs::{SetInputs, TABLE_BYTES_PER_MEMBER, nan_as_zero};
 use crate::datatypes::sets::SetOperation;
 use crate::db::Db;
-use crate::extensions::holding::Holding;
 use crate::layout::value::Type;
 
 /// How the scores that a member has in several inputs become one.

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use ferrokit_protocol::refusal::Result;
 use ferrokit_protocol::score::Precision;
+use ferrokit_work::Holding;
 
 use super::combine::{Combination, InputScores, combine, combine_atomically, store_in_batches};
 use super::ranges::{Interval, Selection, copy_range, ranks_of};
@@ -17,7 +18,6 @@ use crate::collection::scored::{self, VisitScored, add_all};
 use crate::datatypes::set_inputs::SetInputs;
 use crate::datatypes::sets::SetOperation;
 use crate::db::Db;
-use crate::extensions::holding::Holding;
 use crate::layout::value::Type;
 use crate::listeners::events::{Event, EventClass};
 

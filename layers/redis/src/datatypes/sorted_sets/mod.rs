@@ -10,13 +10,13 @@ mod ranges;
 
 use ferrokit_protocol::refusal::Result;
 use ferrokit_protocol::score::Precision;
+use ferrokit_work::Holding;
 
 pub use self::combine::{Aggregate, Combination, InputScores};
 pub use self::ranges::{Interval, MemberBound, Selection};
 use crate::algorithms::paced;
 pub use crate::collection::scored::VisitScored;
 use crate::collection::{Collection, scored};
-use crate::extensions::holding::Holding;
 use crate::listeners::events::{Event, EventClass};
 
 /// A member with its score.

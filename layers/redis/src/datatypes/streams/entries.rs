@@ -10,6 +10,7 @@ use std::ops::{ControlFlow, Range, RangeInclusive};
 use ferrokit_primitives::compiled_once;
 use ferrokit_primitives::leb128;
 use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_work::Holding;
 use smallvec::SmallVec;
 
 use super::node::NODE_BYTES_MAX;
@@ -17,7 +18,6 @@ use super::shared;
 use super::state::State;
 use super::trim::Run;
 use crate::collection::{Collection, Deque, End};
-use crate::extensions::holding::Holding;
 use crate::layout::element::{Element, push_number};
 use crate::layout::stream_id::StreamId;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ferrokit_protocol::refusal::Result;
+use ferrokit_work::Holding;
 
 use super::directory::{Consumer, ELEMENTS_PER_SEARCH, Group, Owner};
 use super::entries::{self, StreamEntry};
@@ -13,7 +14,6 @@ use super::shared;
 use super::state::State;
 use super::{DIRECTORY, PENDING};
 use crate::collection::{Collection, Deque, End};
-use crate::extensions::holding::Holding;
 use crate::layout::stream_id::StreamId;
 
 /// What XINFO STREAM tells.

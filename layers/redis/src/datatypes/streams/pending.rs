@@ -15,12 +15,12 @@ use std::sync::Arc;
 
 use ferrokit_primitives::leb128;
 use ferrokit_protocol::refusal::Result;
+use ferrokit_work::Holding;
 
 use super::PENDING;
 use super::directory::{Consumer, ELEMENTS_PER_SEARCH, Owner, collect, encode};
 use super::queue::{self, Lane};
 use crate::collection::Collection;
-use crate::extensions::holding::Holding;
 use crate::layout::stream_id::StreamId;
 
 /// How many pending entries a cursor reads at a time.

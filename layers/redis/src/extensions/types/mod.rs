@@ -69,10 +69,6 @@ pub use crate::dump::module::{PayloadItem, PayloadReader, PayloadWriter};
 use crate::layout::changes::Steps;
 pub use crate::layout::type_name::{KeyType, TypeName};
 
-// Modules find these in `ferrokit_module::work` and `ferrokit_module::pace`.
-#[doc(hidden)]
-pub use crate::{algorithms::paced::sort_by, extensions::holding::Holding};
-
 /// A type of value. [Register](crate::Store::register_type) it before the store serves.
 ///
 /// The defaults treat the parts of a value as plain bytes, so only the name is required. An

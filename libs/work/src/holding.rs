@@ -1,7 +1,8 @@
 //! [`Holding`]: counts the memory that a command has collected, and keeps it reserved.
 
-use ferrokit_protocol::refusal::Result;
-use ferrokit_work::{Purpose, Reservation};
+use crate::pool::Purpose;
+use crate::reservation::Reservation;
+use crate::work::Stop;
 
 /// A list of copies takes so much for each beside its bytes: its own allocation, and its place in a
 /// list that is half empty after it has grown.
@@ -19,7 +20,7 @@ pub struct Holding {
 impl Holding {
     /// Holds so many bytes.
     #[inline]
-    pub fn of(bytes: usize) -> Result<Self> {
+    pub fn of(bytes: usize) -> Result<Self, Stop> {
         let mut holding = Self::default();
         holding.add(bytes).map(|()| holding)
     }
@@ -32,15 +33,15 @@ impl Holding {
 
     /// Holds more bytes.
     #[inline]
-    pub fn add(&mut self, bytes: usize) -> Result<()> {
+    pub fn add(&mut self, bytes: usize) -> Result<(), Stop> {
         self.raise_to(self.bytes.saturating_add(bytes))
     }
 
     /// Holds at least so many bytes in all.
     #[inline]
-    pub fn raise_to(&mut self, bytes: usize) -> Result<()> {
+    pub fn raise_to(&mut self, bytes: usize) -> Result<(), Stop> {
         self.bytes = self.bytes.max(bytes);
-        Ok(self.memory.cover(Purpose::Values, self.bytes)?)
+        self.memory.cover(Purpose::Values, self.bytes)
     }
 
     /// Like [`add`](Self::add), for a visitor that cannot fail. Without memory, the command ends at
