@@ -311,6 +311,9 @@ RELEASE_BUILD = $(if $(filter file,$(origin SERVER)),release-build)
 beyond-memory: $(RELEASE_BUILD) ## 30 minutes on three times the data that the server has memory for (as root; 10 GB)
 	scripts/beyond-memory --server $(if $(RELEASE_BUILD),$(TARGET)/release/ferrokit-server,$(SERVER)) --seed 1
 
+careless-tenants: $(RELEASE_BUILD) ## 10 minutes of tenants that ask for too much, beside a quiet one (as root)
+	scripts/careless-tenants --server $(if $(RELEASE_BUILD),$(TARGET)/release/ferrokit-server,$(SERVER))
+
 local-embeddings: ## a model in the process: beside sentence-transformers, and in an example (gigabytes)
 	cargo build --locked --release -p ferrokit-server -p ferrokit-embedding --features ferrokit-server/local-embeddings \
 	  --bin ferrokit-server --example embed
