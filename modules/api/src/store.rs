@@ -31,6 +31,11 @@ pub fn prefetch(db: &Db<'_>, keys: &[&[u8]]) {
     db.store().engine().prefetch(db.keyspace(), keys);
 }
 
+/// The most bytes that one commit can write. A value that changes more is copied first.
+pub fn commit_bytes_max(store: &Store) -> usize {
+    store.engine().capabilities().max_batch_bytes
+}
+
 /// Visits the next few keys of a module's type, pauses, and returns the cursor to go on from. It
 /// skips what is damaged.
 pub async fn sweep_type(

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ferrokit_cypher::graph::Host;
 use ferrokit_cypher::syntax::tree::{Clause, Statement};
-use ferrokit_module::store::Store;
+use ferrokit_module::store::{Store, commit_bytes_max};
 use ferrokit_module::{Refusal, pace, work};
 
 use super::execution::{Body, EVENT, IfAbsent, Target};
@@ -32,9 +32,8 @@ pub(super) fn only_creates_indexes(statement: &Statement) -> bool {
 
 /// Up to `bytes_max`, as far as the engine and the limit of memory allow.
 pub(super) fn step_size(store: &Store, limits: Limits, bytes_max: usize) -> StepSize {
-    let batch_bytes = store.engine().capabilities().max_batch_bytes;
     let memory_bytes = work::bytes_to_hold().min(limits.bytes.unwrap_or(usize::MAX));
-    StepSize(bytes_max.min(batch_bytes).min(memory_bytes))
+    StepSize(bytes_max.min(commit_bytes_max(store)).min(memory_bytes))
 }
 
 impl Target<'_, '_> {
