@@ -21,7 +21,7 @@ use crate::workers::workspace::Workspace;
 const HELD_INPUT_BYTES_MAX: usize = 1 << 20;
 /// Further requests wait while the unsent replies exceed this part of the memory that is left.
 const UNSENT_PARTS_OF_ROOM: usize = 4;
-/// They wait no longer if the client reads nothing. It may read only once it has sent them all.
+/// The most that they wait for a client that reads nothing. It may read only once it has sent all.
 const MEMORY_WAIT_SECS: u64 = 5;
 
 /// How an exchange ended.
