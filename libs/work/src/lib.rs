@@ -22,11 +22,11 @@ mod work;
 
 pub use current::{bytes_to_hold, check, large_turn, stop, with_current};
 pub use holding::Holding;
-pub use pool::{Pool, Purpose, Share, Turn};
+pub use pool::{Gauge, Pool, Purpose, Share, Turn};
 pub use reservation::{FREE_BYTES, Reservation};
 pub use stoppable::{
-    begin_commit, begin_step, fail_with, is_stoppable, note_write, replace_stoppable,
-    unless_stopped, unseen,
+    begin_commit, begin_step, fail_with, is_stoppable, note_nothing_written, note_write,
+    replace_stoppable, unless_stopped, unseen,
 };
 pub use urgency::{Urge, Urgency};
 pub use work::{Operation, Stop, Work};

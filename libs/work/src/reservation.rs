@@ -15,7 +15,7 @@ pub const FREE_BYTES: usize = 32 << 10;
 const STEP_BYTES: usize = 32 << 10;
 const WAIT_TIME_MAX: Duration = Duration::from_secs(5);
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
-const PAUSE_MAX: Duration = Duration::from_millis(16);
+const PAUSE_MAX: Duration = Duration::from_millis(64);
 
 /// Memory that is reserved until this is dropped. It belongs to the work that was current when it
 /// first grew.
@@ -32,7 +32,10 @@ struct Charge {
 
 impl Charge {
     fn of_current(purpose: Purpose) -> Option<Box<Self>> {
-        let work = with_current(Arc::clone)?;
+        Self::of(with_current(Arc::clone)?, purpose)
+    }
+
+    fn of(work: Arc<Work>, purpose: Purpose) -> Option<Box<Self>> {
         Some(Box::new(Self { share: work.share()?, work, purpose, bytes: 0 }))
     }
 
@@ -43,7 +46,11 @@ impl Charge {
     }
 
     fn try_grow(&mut self, bytes: usize) -> bool {
-        let of_client = self.work.held_bytes().saturating_add(self.lack(bytes));
+        let lack = self.lack(bytes);
+        let of_client = self.work.held_bytes().saturating_add(lack);
+        let seems_to_fit =
+            self.share.reserved().saturating_add(lack) <= self.share.limit_for(of_client);
+        self.share.pool().renew_reading(if seems_to_fit { lack } else { 0 });
         self.grow_within(bytes, self.share.limit_for(of_client))
     }
 
@@ -84,6 +91,11 @@ impl Reservation {
     /// An empty one that belongs to the current work, for memory that other tasks will add.
     pub fn of_current(purpose: Purpose) -> Self {
         Self(Charge::of_current(purpose))
+    }
+
+    /// The same for any work.
+    pub fn of(work: &Arc<Work>, purpose: Purpose) -> Self {
+        Self(Charge::of(Arc::clone(work), purpose))
     }
 
     /// The bytes that are reserved.

@@ -30,6 +30,12 @@ pub fn note_write() {
     IS_STOPPABLE.set(false);
 }
 
+/// Takes back [`note_write`], after an update that has decided to change nothing.
+#[inline]
+pub fn note_nothing_written(was_stoppable: bool) {
+    IS_STOPPABLE.set(was_stoppable);
+}
+
 /// Like [`note_write`], for a caller that can still give up.
 ///
 /// # Errors

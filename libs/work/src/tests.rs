@@ -156,3 +156,47 @@ fn large_operations_take_turns_within_their_share() {
     drop(turn);
     assert!(run(&work, large_turn()).is_some());
 }
+
+/// A pool of 64 MiB, in a process that has so many bytes left.
+fn gauged_pool(room: &Arc<std::sync::atomic::AtomicUsize>) -> Arc<Pool> {
+    let pool = pool_of(64 * MB);
+    let room = Arc::clone(room);
+    pool.set_gauge(Box::new(move |_| Some(room.load(std::sync::atomic::Ordering::Relaxed))));
+    pool
+}
+
+fn try_reserve(work: &Arc<Work>, bytes: usize) -> Option<Reservation> {
+    let mut memory = Reservation::default();
+    run(work, async { memory.try_cover(Purpose::Values, bytes) }).ok().map(|()| memory)
+}
+
+#[test]
+fn a_large_reservation_must_fit_into_what_the_process_has_left() {
+    let room = Arc::new((32 * MB).into());
+    let pool = gauged_pool(&room);
+    let client = client_of(&pool.new_share());
+    assert!(try_reserve(&client, 30 * MB).is_none());
+    assert!(try_reserve(&client, 28 * MB).is_some());
+    room.store(0, std::sync::atomic::Ordering::Relaxed);
+    assert!(try_reserve(&client, 8 * MB).is_none());
+    assert!(try_reserve(&client, 7 * MB).is_some(), "an eighth stays usable");
+    room.store(usize::MAX, std::sync::atomic::Ordering::Relaxed);
+    assert!(try_reserve(&client, 56 * MB).is_some());
+    assert!(try_reserve(&client, 57 * MB).is_none());
+}
+
+#[test]
+fn the_small_do_not_pay_when_the_process_runs_short() {
+    for has_own_share in [false, true] {
+        let room = Arc::new(usize::MAX.into());
+        let pool = gauged_pool(&room);
+        let share = pool.new_share();
+        let quiet = client_of(&if has_own_share { pool.new_share() } else { Arc::clone(&share) });
+        let _held = try_reserve(&client_of(&share), 32 * MB).unwrap();
+        room.store(0, std::sync::atomic::Ordering::Relaxed);
+        pool.read_gauge();
+        assert_eq!(pool.usable(), Some(8 * MB));
+        assert!(try_reserve(&quiet, MB).is_some());
+        assert!(try_reserve(&quiet, 2 * MB).is_none());
+    }
+}
