@@ -334,6 +334,12 @@ pub trait KvEngine: KvRead {
         None
     }
 
+    /// Whether a [read of parts](Self::get_parts_with) always costs about as much as these parts,
+    /// however long the value is. A caller can then read a long value piece by piece.
+    fn reads_parts_alone(&self) -> bool {
+        false
+    }
+
     /// Returns compaction on request, if the engine has it.
     fn as_compaction(&self) -> Option<&dyn Compaction> {
         None

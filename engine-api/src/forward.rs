@@ -140,6 +140,10 @@ impl<E: KvEngine + ?Sized> KvEngine for Arc<E> {
         (**self).keyspace_len(keyspace)
     }
 
+    fn reads_parts_alone(&self) -> bool {
+        (**self).reads_parts_alone()
+    }
+
     fn capabilities(&self) -> &Capabilities {
         (**self).capabilities()
     }

@@ -258,6 +258,10 @@ impl KvEngine for PartitionView {
         self.at("keyspace_len", keyspace, |id| self.inner.keyspace_len(id))
     }
 
+    fn reads_parts_alone(&self) -> bool {
+        self.inner.reads_parts_alone()
+    }
+
     fn capabilities(&self) -> &Capabilities {
         &self.capabilities
     }

@@ -548,6 +548,10 @@ impl KvEngine for HybridLogEngine {
         and_then(self.store.keyspace_entries(keyspace), answer)
     }
 
+    fn reads_parts_alone(&self) -> bool {
+        true
+    }
+
     fn capabilities(&self) -> &Capabilities {
         &self.capabilities
     }

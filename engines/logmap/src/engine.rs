@@ -362,6 +362,10 @@ impl KvEngine for LogMapEngine {
         self.store.core.when_durable(ticket, KeyspaceLen { entries, exact: true })
     }
 
+    fn reads_parts_alone(&self) -> bool {
+        true
+    }
+
     fn capabilities(&self) -> &Capabilities {
         &CAPABILITIES
     }

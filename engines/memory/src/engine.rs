@@ -311,6 +311,10 @@ impl KvEngine for MemoryEngine {
         self.len(keyspace).into()
     }
 
+    fn reads_parts_alone(&self) -> bool {
+        true
+    }
+
     fn capabilities(&self) -> &Capabilities {
         &CAPABILITIES
     }

@@ -343,6 +343,10 @@ impl KvEngine for Mvcc {
         keyspace.map_or_else(Op::err, |keyspace| self.core.inner.keyspace_len(keyspace))
     }
 
+    fn reads_parts_alone(&self) -> bool {
+        self.core.inner.reads_parts_alone()
+    }
+
     fn capabilities(&self) -> &Capabilities {
         &self.core.capabilities
     }

@@ -238,6 +238,10 @@ impl KvEngine for Limited {
         self.0.engine.keyspace_len(keyspace)
     }
 
+    fn reads_parts_alone(&self) -> bool {
+        self.0.engine.reads_parts_alone()
+    }
+
     fn capabilities(&self) -> &Capabilities {
         self.0.engine.capabilities()
     }

@@ -298,6 +298,10 @@ impl KvEngine for DashEngine {
         })
     }
 
+    fn reads_parts_alone(&self) -> bool {
+        true
+    }
+
     fn capabilities(&self) -> &Capabilities {
         &self.capabilities
     }

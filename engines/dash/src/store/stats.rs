@@ -115,6 +115,11 @@ impl Store {
             .push("repaired_segments", counters.repairs)
             .push("recovering", self.maintenance.is_recovering().into())
             .push("healed_pages", pool.pages().map_or(0, |pages| pages.healed_count()));
+        // Persistent memory is a file.
+        if pool.medium() != crate::pool::Medium::Direct {
+            let unloaded = pool.pages().map_or(0, |pages| pages.missing_bytes());
+            stats.push("memory_bytes", pool.len_bytes().saturating_sub(unloaded));
+        }
         self.compactions.stats_into(stats);
         pool.damage().report(stats);
     }

@@ -103,6 +103,8 @@ pub(crate) struct RecordLog {
     free_count: CachePadded<AtomicU64>,
     /// Free frames; the last one freed is the first one used again. Held while a page is opened.
     free: Mutex<Vec<u64>>,
+    /// Whether each frame has memory of the system. A free one keeps it until it is given back.
+    are_resident: Box<[std::sync::atomic::AtomicBool]>,
     pub(crate) expiries: ExpiryIndex,
     epochs: Arc<Epochs>,
 }
@@ -160,6 +162,7 @@ impl RecordLog {
             withheld: AtomicU64::new(lendable as u64),
             free_count: CachePadded(AtomicU64::new((free.len() - lendable) as u64)),
             free: Mutex::new(free),
+            are_resident: (0..all).map(|frame| (frame < used).into()).collect(),
             expiries: ExpiryIndex::new(all, page_words_log2)
                 .map_err(|error| no_memory().with_source(error))?,
             epochs,
@@ -199,6 +202,11 @@ impl RecordLog {
     /// Returns the number of frames that hold pages.
     pub(crate) fn used_frames(&self) -> usize {
         self.frames + self.lendable - lock(&self.free).len()
+    }
+
+    /// Returns the number of frames that take memory.
+    pub(crate) fn resident_frames(&self) -> usize {
+        self.are_resident.iter().filter(|is_resident| is_resident.load(Ordering::Relaxed)).count()
     }
 
     /// Returns the number of frames that are not withheld.
@@ -241,6 +249,7 @@ impl RecordLog {
     fn give_back(&self, frame: u64) {
         let start = (frame as usize) << self.page_words_log2;
         self.words.give_back(start..start + self.page_words());
+        self.are_resident[frame as usize].store(false, Ordering::Relaxed);
     }
 
     fn count_free(&self, free: &[u64]) {
@@ -403,6 +412,7 @@ impl RecordLog {
         }
         let Some(frame) = free.pop() else { return no_frames() };
         self.count_free(&free);
+        self.are_resident[frame as usize].store(true, Ordering::Relaxed);
         let state = self.page(page);
         state.frame.store(frame, Ordering::Release);
         state.dead_words.store(0, Ordering::Relaxed);

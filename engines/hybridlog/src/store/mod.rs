@@ -275,9 +275,14 @@ impl Store {
             Some(tiers) => tiers.live_bytes(&self.log),
             None => used.saturating_sub(self.log.dead_words() * 8),
         };
+        let beside_pages = match &self.tiers {
+            Some(tiers) => self.bytes_beside_pages(tiers),
+            None => self.index.bytes(&guard) + self.log.expiries.bytes(),
+        };
         let mut stats = Stats::new();
         stats
             .push("data_bytes", data_bytes)
+            .push("memory_bytes", self.log.resident_frames() as u64 * page_bytes + beside_pages)
             .push("memory_limit_bytes", limit)
             .push("pages_used_bytes", used)
             .push("records_dead_bytes", self.log.dead_words() * 8)

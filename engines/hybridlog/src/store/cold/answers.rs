@@ -181,6 +181,7 @@ struct LongCopy {
     subscription: Subscription,
     /// `None` if a piece is missing.
     bytes: Option<Vec<u8>>,
+    _memory: ferrokit_work::Reservation,
     was_used: AtomicBool,
 }
 
@@ -254,9 +255,11 @@ impl ColdAnswers {
         id: u64,
         subscription: Subscription,
         bytes: Option<Vec<u8>>,
+        memory: ferrokit_work::Reservation,
     ) {
         // Counts as used, so that the next attempt still finds it.
-        let copy = LongCopy { subscription, bytes, was_used: AtomicBool::new(true) };
+        let was_used = AtomicBool::new(true);
+        let copy = LongCopy { subscription, bytes, _memory: memory, was_used };
         self.0.get_or_insert_default().long_copies.insert(id, copy);
     }
 

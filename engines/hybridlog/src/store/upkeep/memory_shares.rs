@@ -76,6 +76,11 @@ impl Store {
         bytes.saturating_sub(tiers.config.memory_beside_pages())
     }
 
+    /// The memory of the indexes and of the read cache.
+    pub(crate) fn bytes_beside_pages(&self, tiers: &Tiers) -> u64 {
+        self.lasting_index_bytes(tiers) + self.passing_index_bytes(tiers) + cache_bytes(tiers)
+    }
+
     /// The memory of all indexes, of the chunk tables, and of the lists of partitions.
     fn lasting_index_bytes(&self, tiers: &Tiers) -> u64 {
         let guard = self.epochs.enter();

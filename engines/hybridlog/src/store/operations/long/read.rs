@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_work::{Purpose, Reservation};
 
 use super::{Manifest, damaged};
 use crate::epoch::Guard;
@@ -84,9 +85,12 @@ impl Store {
             subscription.unwrap_or_else(|| self.long_values.readers.subscribe(manifest.id));
         subscription.renew();
         let mut copy = Vec::new();
-        let no_memory = |_| Error::new(ErrorKind::OutOfSpace, "get", "no memory for a long value");
+        let no_memory = || Error::new(ErrorKind::OutOfSpace, "get", "no memory for a long value");
+        // The caller cannot know the length, and many such reads may wait for the disk at once.
+        let mut memory = Reservation::default();
+        memory.cover(Purpose::Values, manifest.len).map_err(|_| no_memory())?;
         // A record is copied in whole words.
-        copy.try_reserve_exact(manifest.len.saturating_add(16)).map_err(no_memory)?;
+        copy.try_reserve_exact(manifest.len.saturating_add(16)).map_err(|_| no_memory())?;
         let mut is_whole = true;
         while is_whole && copy.len() < manifest.len {
             let start = copy.len();
@@ -101,7 +105,7 @@ impl Store {
             });
             is_whole = read.await?;
         }
-        answers.add_long_copy(manifest.id, subscription, is_whole.then_some(copy));
+        answers.add_long_copy(manifest.id, subscription, is_whole.then_some(copy), memory);
         Ok(())
     }
 
