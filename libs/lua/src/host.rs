@@ -48,6 +48,11 @@ pub trait Host {
     /// Called every few thousand instructions, and after as much work of a library, so that other
     /// tasks can run.
     fn pause(&mut self) -> impl Future<Output = Result<(), Stop>>;
+
+    /// Whether the last pause came too late. The next ones then follow after less work.
+    fn was_pause_late(&self) -> bool {
+        false
+    }
 }
 
 /// A [`Host`] for Lua's functions, which are not async. Its methods return when they are done.
@@ -63,7 +68,8 @@ pub(crate) trait BlockingHost {
 
     fn log(&mut self, level: LogLevel, message: String) -> Result<(), Stop>;
 
-    fn pause(&mut self, waiter: Waiter<'_>) -> Result<(), Stop>;
+    /// Returns whether it came too late.
+    fn pause(&mut self, waiter: Waiter<'_>) -> Result<bool, Stop>;
 }
 
 impl<H: Host> BlockingHost for H {
@@ -84,7 +90,8 @@ impl<H: Host> BlockingHost for H {
         Host::log(self, level, message)
     }
 
-    fn pause(&mut self, waiter: Waiter<'_>) -> Result<(), Stop> {
-        waiter.wait(Host::pause(self))
+    fn pause(&mut self, waiter: Waiter<'_>) -> Result<bool, Stop> {
+        waiter.wait(Host::pause(self))?;
+        Ok(self.was_pause_late())
     }
 }

@@ -189,6 +189,8 @@ impl Stack<'_> {
         self.check_stop()?;
         self.shared.meter.clear();
         let answer = self.shared.fiber.with_host(|host, waiter| host.pause(waiter));
-        answer.map_err(|stop| self.stop(stop))
+        let was_late = answer.map_err(|stop| self.stop(stop))?;
+        self.shared.meter.adapt(was_late);
+        Ok(())
     }
 }

@@ -22,11 +22,14 @@ const INSTRUCTIONS_PER_PAUSE: usize = 5000;
 const BYTES_READ_PER_PAUSE: usize = 512 << 20;
 /// The instruction that asks for a smaller block pays for it.
 const COUNTED_BLOCK_BYTES: usize = 4096;
+const HASTE_MAX: u32 = 8;
 
 /// The work of a state since its last pause.
 #[derive(Default)]
 pub(super) struct Meter {
     work: Cell<usize>,
+    /// The work between two pauses is halved so many times.
+    haste: Cell<u32>,
     /// How many counted blocks are allocated, by the logarithm of their size.
     blocks: [Cell<u32>; 32],
     /// A bit for each of these sizes that has a block.
@@ -40,16 +43,23 @@ impl Meter {
     #[inline]
     pub(super) fn add(&self, work: usize) -> bool {
         self.work.set(self.work.get().saturating_add(work));
-        self.work.get() >= WORK_PER_PAUSE
+        self.work.get() >= WORK_PER_PAUSE >> self.haste.get()
     }
 
     pub(super) fn clear(&self) {
         self.work.set(0);
     }
 
+    /// Follows a pause. No count sees all work: a new string, for example, is compared with all that
+    /// have its hash, and Lua hashes only a few bytes of a long one.
+    pub(super) fn adapt(&self, was_late: bool) {
+        let haste = self.haste.get();
+        self.haste.set(if was_late { HASTE_MAX.min(haste + 2) } else { haste.saturating_sub(1) });
+    }
+
     fn instructions_per_pause(&self) -> i32 {
         let instructions = BYTES_READ_PER_PAUSE >> self.sizes.get().checked_ilog2().unwrap_or(0);
-        instructions.clamp(1, INSTRUCTIONS_PER_PAUSE) as i32
+        instructions.clamp(1, INSTRUCTIONS_PER_PAUSE >> self.haste.get()) as i32
     }
 
     /// Notes that a thread runs, and gives it the instructions up to its next pause.
