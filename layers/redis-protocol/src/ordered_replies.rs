@@ -56,8 +56,11 @@ impl<'r> OrderedReplies<'r> {
     }
 
     /// Completes the replies of `count` keys. `tell` is called for each key with whether it was
-    /// found.
+    /// found, unless the replies do not fit.
     pub fn finish(self, count: usize, mut tell: impl FnMut(usize, bool)) {
+        if self.reply.has_overflowed() {
+            return;
+        }
         if self.is_ordered {
             let mut visited = self.segments.iter().map(|segment| segment.index).peekable();
             for index in 0..count {

@@ -102,6 +102,7 @@ impl Collection<'_> {
     pub(super) async fn commit_now(&mut self) -> Result<()> {
         self.admit_growth()?;
         self.prepare_commit().await?;
+        self.draft.reserve_for_commit();
         if self.db.overlay.is_none() {
             ferrokit_work::begin_commit()?;
         }

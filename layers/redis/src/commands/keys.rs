@@ -294,6 +294,7 @@ impl Db<'_> {
             self.commit(scope).await?;
             return Ok(false);
         };
+        let _memory = ferrokit_work::Holding::of(copied.value.len())?;
         let module_type = match Kind::split(&copied.value) {
             Some((Kind::Module(name), _)) => Some(db.store.types().named(name)?),
             _ => None,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ferrokit_engine::{Entry, KeyspaceId, UnixMillis};
 use ferrokit_protocol::refusal::Result;
+use ferrokit_work::{Purpose, Reservation};
 
 use crate::concurrency::stripes::WatchFlag;
 use crate::listeners::events::ClientId;
@@ -21,10 +22,13 @@ pub struct WatchList {
     /// For each key its expiry when the watch began, if it existed.
     keys: HashMap<(KeyspaceId, Box<[u8]>), Option<UnixMillis>>,
     bytes: usize,
+    memory: Reservation,
 }
 
 /// The approximate memory of a watch, without the key's name.
 const WATCH_BYTES: usize = 128;
+/// The tables grow by doubling, and EXEC locks the watched keys.
+const RESERVED_PER_BYTE: usize = 3;
 
 impl WatchList {
     /// Whether nothing is watched.
@@ -57,7 +61,7 @@ impl Store {
     /// Watches a key. [`WatchList::is_touched`] reports every change from now on.
     ///
     /// # Errors
-    /// The engine's errors.
+    /// The engine's errors. Without memory for the watch, the list also counts as touched.
     pub async fn watch(
         &self,
         list: &mut WatchList,
@@ -67,12 +71,15 @@ impl Store {
     ) -> Result<()> {
         self.pause().await;
         let Place::Vacant(place) = list.keys.entry((keyspace, key.into())) else { return Ok(()) };
+        let bytes = list.bytes + key.len() * 2 + WATCH_BYTES;
+        let covered = list.memory.try_cover(Purpose::Interests, RESERVED_PER_BYTE * bytes);
+        covered.inspect_err(|_| list.flag.touch())?;
         let locked = Transaction::begin(self, KeySet::of([(keyspace, key)])).await;
         let mut db = self.db(keyspace, ClientId::default(), tally);
         let expire_at = db.peek_expiry(key).await?.flatten();
         self.stripes().watch(keyspace, key, &list.flag);
         place.insert(expire_at);
-        list.bytes += key.len() * 2 + WATCH_BYTES;
+        list.bytes = bytes;
         drop(locked);
         Ok(())
     }

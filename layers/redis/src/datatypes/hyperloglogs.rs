@@ -14,6 +14,7 @@ const PF_ADD: Event = Event::string("pfadd");
 const RAISING: &Intent = &Intent::counting(Counting::Registers);
 /// Reading the registers of a sketch takes as long as so many operations on small values.
 const WORK_PER_SKETCH: usize = 32;
+const SKETCHES_PER_READ: usize = 8;
 
 /// Unites the visited HyperLogLogs. The first refusal in the order of the keys counts.
 #[derive(Default)]
@@ -41,6 +42,10 @@ impl ManyVisitor for UnionVisitor {
         {
             self.refused = Some((index, refusal));
         }
+    }
+
+    fn keys_per_read(&self) -> usize {
+        SKETCHES_PER_READ
     }
 
     fn refused_at(&self) -> Option<usize> {

@@ -4,10 +4,10 @@
 //! only an orphan. An old page is deleted in the batch that replaces its head.
 
 use ferrokit_engine::{
-    Edit, EditValue, Entry, KeyspaceId, Parts, Span, UnixMillis, Update, WriteBatch, WriteOptions,
+    Edit, EditValue, KeyspaceId, Offset, Parts, Span, UnixMillis, Update, WriteBatch, WriteOptions,
 };
 use ferrokit_protocol::refusal::{Result, unless_damaged};
-use ferrokit_work::{Purpose, Reservation};
+use ferrokit_work::{FREE_BYTES, Purpose, Reservation, bytes_to_hold};
 use smallvec::SmallVec;
 
 use super::Db;
@@ -30,8 +30,11 @@ use crate::write_path::{Change, Condition, Expiry, Write};
 
 /// What a batch needs beside a key and its string: the head, and the keys of pages and owners.
 const BATCH_SPARE_BYTES: usize = 64;
-/// A string that is read is in the engine's buffer, and in the copy of its reader.
-const COPIES_OF_READ: usize = 2;
+/// A read of fewer short spans needs no reservation.
+const FEW_SPANS: usize = 8;
+const SHORT_SPAN_BYTES: usize = FREE_BYTES / FEW_SPANS;
+/// So much of a string can be read without a copy of the rest.
+const PART_BYTES_MAX: usize = 4 << 20;
 
 /// What a key holds.
 #[derive(Clone, Copy)]
@@ -139,31 +142,37 @@ impl Db<'_> {
     ) -> Result<()> {
         let page = first_page_key(head.id);
         let mut pages = self.at(PAGES);
+        let mut memory = pages.reserve_for_read(&page, spans).await?;
+        let mut lend = |parts: Parts<'_>| {
+            // The reader reserves twice its own copy, which covers the one that is lent.
+            memory.release();
+            visit(head.lend(parts));
+        };
         let is_there = if spans == [Span::ALL] {
-            let mut memory = pages.reserve_for_read(&page).await?;
             // An engine may copy the spans that it lends.
-            let mut lend = |entry: Entry<'_>| {
-                // The reader reserves its own, and now finds room for that.
-                memory.release();
-                visit(head.lend(Parts::of(entry, spans)));
-            };
-            pages.peek_entry(&page, &mut lend).await?
+            pages.peek_entry(&page, &mut |entry| lend(Parts::of(entry, spans))).await?
         } else {
-            pages.peek_entry_parts(&page, spans, &mut |parts| visit(head.lend(parts))).await?
+            pages.peek_entry_parts(&page, spans, &mut lend).await?
         };
         if is_there { Ok(()) } else { Err(missing_page(key).into()) }
     }
 
-    /// Waits until there is memory to read a whole page.
-    async fn reserve_for_read(&mut self, page: &[u8]) -> Result<Reservation> {
+    /// Waits until there is memory to read spans of a page.
+    async fn reserve_for_read(&mut self, page: &[u8], spans: &[Span]) -> Result<Reservation> {
         let mut memory = Reservation::default();
-        if ferrokit_work::is_stoppable() && ferrokit_work::bytes_to_hold() < usize::MAX {
-            let mut len = 0;
-            self.peek_entry_parts(page, &[], &mut |parts| len = parts.value_len()).await?;
-            let sleep = |time| self.store.env().timer.sleep(time);
-            let covered = memory.cover_patiently(Purpose::Values, COPIES_OF_READ * len, sleep);
-            covered.await.map_err(ferrokit_work::fail_with)?;
+        let is_limited = || ferrokit_work::is_stoppable() && bytes_to_hold() < usize::MAX;
+        if spans.len() < FEW_SPANS && spans.iter().all(is_short) || !is_limited() {
+            return Ok(memory);
         }
+        let mut len = 0;
+        self.peek_entry_parts(page, &[], &mut |parts| len = parts.value_len()).await?;
+        let wanted = spans.iter().map(|span| span.within(len).len()).sum::<usize>().min(len);
+        let bytes = if wanted > PART_BYTES_MAX || wanted == len { wanted + len } else { wanted };
+        let sleep = |time| self.store.env().timer.sleep(time);
+        let covered = memory.cover_patiently(Purpose::Values, bytes, sleep);
+        covered.await.map_err(ferrokit_work::fail_with)?;
+        // An engine that keeps a further copy of the whole reserves that, and now finds room for it.
+        memory.shrink_to(wanted);
         Ok(memory)
     }
 
@@ -268,6 +277,7 @@ impl Db<'_> {
             if !found.exists() {
                 update = change(None, &mut out);
             }
+            db.begin_direct_write(update)?;
             match update {
                 Update::Put { expire_at } => {
                     db.put_claimed(key, (&out, expire_at), found.head()).await?;
@@ -278,6 +288,14 @@ impl Db<'_> {
             self.commit(lock.scope).await?;
             Ok(Decision { existed: found.exists(), update })
         })
+    }
+
+    /// A decision may have lacked the memory for its answer, which then must not be lost with the value.
+    fn begin_direct_write(&self, update: Update) -> Result<()> {
+        if update != Update::Keep && self.overlay.is_none() {
+            ferrokit_work::begin_commit()?;
+        }
+        Ok(())
     }
 
     /// Edits a page by one operation of the engine. `write` keeps away the claims that could move
@@ -296,6 +314,11 @@ impl Db<'_> {
             if decided == Some(keeps_head) { Update::Put { expire_at: None } } else { Update::Keep }
         };
         let page = first_page_key(head.id);
+        if self.store.snapshots().has_any_of(head.id) {
+            write.prepare_to_wait();
+            let _latch = self.store.paging().exclude_readers(head.id).await;
+            self.store.save_for_snapshots(vec![page.clone()]).await;
+        }
         let options = self.page_options();
         let edited = self.store.commit(Write::edit(PAGES, &page, spans, &mut if_in_page), &options);
         self.tally.join(write.answer(edited).await?.ticket);
@@ -323,6 +346,7 @@ impl Db<'_> {
                 };
                 let found = db.peek_claimed(key, spans, &mut decide).await?;
                 let (len, update) = decided.unwrap_or_else(|| (0, change(None, &mut edit)));
+                db.begin_direct_write(update)?;
                 match update {
                     Update::Put { expire_at } => {
                         if !db.apply_edit(key, (found, len), &edit, expire_at).await? {
@@ -419,16 +443,21 @@ impl Db<'_> {
             return self.write_entry(key, Some((stored, expire_at)), old).await;
         }
         if self.overlay.is_some() {
-            let id = match old {
+            let still_read = old.filter(|old| self.store.snapshots().has_any_of(old.id));
+            let id = match old.filter(|_| still_read.is_none()) {
                 Some(old) => old.id,
                 None => self.register_page(key).await?,
             };
             if let Some(overlay) = self.overlay.as_deref_mut() {
                 overlay.put(PAGES, &first_page_key(id), stored, None);
             }
-            return self.write_entry(key, Some((&StringHead::encode(id), expire_at)), None).await;
+            let head = StringHead::encode(id);
+            return self.write_entry(key, Some((&head, expire_at)), still_read).await;
         }
-        if let Some(old) = old.filter(|old| old.expire_at == expire_at) {
+        let is_reusable = |old: &StringHead| {
+            old.expire_at == expire_at && !self.store.snapshots().has_any_of(old.id)
+        };
+        if let Some(old) = old.filter(is_reusable) {
             let name = (KeyHash::of(self.keyspace, key), self.keyspace, key);
             let _under_way = self.store.stripes().write_claimed([name]);
             self.put_page(old.id, stored).await?;
@@ -468,8 +497,10 @@ impl Db<'_> {
         let store = self.store;
         let keyspace = self.keyspace;
         let options = self.page_options();
-        // The reclaimer deletes a page for which the batch has no room.
-        let released = replaced.filter(|_| new.is_none_or(|it| self.fits_into_batch(key, it.0)));
+        // The reclaimer deletes a page that is still being read, or for which the batch has no room.
+        let released = replaced
+            .filter(|_| new.is_none_or(|it| self.fits_into_batch(key, it.0)))
+            .filter(|head| !store.snapshots().has_any_of(head.id));
         let _latch = match released {
             Some(head) => Some(store.paging().exclude_readers(head.id).await),
             None => None,
@@ -495,7 +526,8 @@ impl Db<'_> {
     }
 
     fn release_inside(&mut self, id: CollectionId) {
-        if let Some(overlay) = self.overlay.as_deref_mut() {
+        let is_still_read = self.store.snapshots().has_any_of(id);
+        if let Some(overlay) = self.overlay.as_deref_mut().filter(|_| !is_still_read) {
             overlay.delete(PAGES, &first_page_key(id));
             overlay.delete(OWNERS, &id.to_be_bytes());
         }
@@ -562,6 +594,17 @@ impl Db<'_> {
     fn fits_into_batch(&self, key: &[u8], stored: &[u8]) -> bool {
         let bytes = key.len() + stored.len() + BATCH_SPARE_BYTES;
         bytes <= self.store.engine().capabilities().max_batch_bytes
+    }
+}
+
+/// Whether a span is short in a value of any length.
+fn is_short(span: &Span) -> bool {
+    match (span.start, span.end) {
+        (Offset::FromStart(start), Offset::FromStart(end)) => {
+            end.saturating_sub(start) <= SHORT_SPAN_BYTES
+        }
+        (Offset::FromEnd(start), _) => start <= SHORT_SPAN_BYTES,
+        (Offset::FromStart(_), Offset::FromEnd(_)) => false,
     }
 }
 

@@ -54,6 +54,16 @@ pub trait ManyVisitor: Send {
         None
     }
 
+    /// How many values the engine may copy at once. The task can pause in between.
+    fn keys_per_read(&self) -> usize {
+        KEYS_PER_READ
+    }
+
+    /// Asked before a string with a page is read. If not, its key is neither visited nor counted.
+    fn takes_long_string(&mut self) -> bool {
+        true
+    }
+
     /// Whether the visitor looks at values. If not, they are not read, and it gets empty ones.
     fn needs_values(&self) -> bool {
         true
@@ -77,6 +87,10 @@ impl ManyVisitor for RecordingVisitor<'_> {
             *is_there = true;
         }
         self.visitor.visit(index, entry);
+    }
+
+    fn keys_per_read(&self) -> usize {
+        self.visitor.keys_per_read()
     }
 
     fn needs_values(&self) -> bool {
@@ -326,12 +340,13 @@ impl Db<'_> {
         let options = ReadOptions::APPLIED;
         let start = self.store.swap_seqlock().begin_read();
         let mut found = 0;
-        for (part, keys) in keys.chunks(KEYS_PER_READ).enumerate() {
+        let keys_per_read = visitor.keys_per_read();
+        for (part, keys) in keys.chunks(keys_per_read).enumerate() {
             if part > 0 {
                 note_work(keys.len());
                 self.store.pause().await;
             }
-            let first = part * KEYS_PER_READ;
+            let first = part * keys_per_read;
             let hashes = self.store.prefetch_accesses(self.keyspace, keys);
             let mut paged = Vec::new();
             let mut visit = |index: usize, entry: Entry<'_>| {
@@ -345,6 +360,9 @@ impl Db<'_> {
             self.tally.join(seen.ticket);
             found += seen.found - paged.len();
             for (index, head) in paged {
+                if !visitor.takes_long_string() {
+                    continue;
+                }
                 let mut visit = |parts: Parts<'_>| visitor.visit(first + index, whole(parts));
                 let read = self.peek_paged(keys[index], head, None, &[Span::ALL], &mut visit);
                 found += usize::from(read.await?);

@@ -7,6 +7,7 @@
 use ferrokit_engine::{Edit, EditValue, Entry, Parts, Span, UnixMillis, Update};
 use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::{Result, unless_damaged};
+use ferrokit_work::{is_stoppable, note_nothing_written};
 
 use super::Db;
 use crate::concurrency::key_name::KeyHash;
@@ -266,9 +267,13 @@ impl<'s> Db<'s> {
                     return self.update_by_overlay(key, change).await;
                 }
                 let options = self.write_options();
+                let was_stoppable = is_stoppable();
                 let updated = store.commit(Write::update(keyspace, key, &mut noting), &options);
                 let written = write.answer(updated).await?;
                 self.tally.join(written.ticket);
+                if !decision.changes() {
+                    note_nothing_written(was_stoppable);
+                }
                 self.finish_write(write, key, decision);
             }
             if is_paged {
@@ -379,6 +384,7 @@ impl<'s> Db<'s> {
                     return self.edit_by_overlay(target, key, spans, change).await;
                 }
                 let options = self.write_options();
+                let was_stoppable = is_stoppable();
                 let edited =
                     store.commit(Write::edit(self.keyspace, key, spans, &mut noting), &options);
                 self.tally.join(write.answer(edited).await?.ticket);
@@ -390,6 +396,9 @@ impl<'s> Db<'s> {
                 {
                     decision = done;
                     is_paged = false;
+                }
+                if !decision.changes() {
+                    note_nothing_written(was_stoppable);
                 }
                 self.finish_write(write, key, decision);
             }

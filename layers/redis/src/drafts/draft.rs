@@ -319,6 +319,14 @@ impl Draft {
         Place::Page(index)
     }
 
+    /// Pages that were read first and changed afterwards have yet to reserve the copies of their commit.
+    #[inline]
+    pub(crate) fn reserve_for_commit(&mut self) {
+        if self.copied_bytes > UNRESERVED_BYTES / (1 + COPIES_OF_CHANGES) {
+            self.reserve();
+        }
+    }
+
     /// Without memory, the command ends at its next pause or at its commit.
     #[cold]
     fn reserve(&mut self) {
@@ -396,10 +404,11 @@ impl Draft {
         self.numbers.len()
     }
 
-    /// The memory of the pages, with an allowance for each one's edit and index.
+    /// The memory of the pages and their edits, with an allowance for each one's index.
     pub(crate) fn held_bytes(&self) -> usize {
         let pages = &self.buffers[..self.numbers.len()];
-        pages.iter().map(|page| page.bytes.capacity() + 2 * size_of::<Buffer>()).sum()
+        let bytes_of = |page: &Buffer| page.bytes.capacity() + page.edit.capacity();
+        pages.iter().map(|page| bytes_of(page) + 2 * size_of::<Buffer>()).sum()
     }
 
     /// Drops all pages with their changes. Earlier [places](Place) become invalid.

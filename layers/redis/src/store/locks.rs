@@ -1,5 +1,7 @@
 //! [`Locks`]: the locks of a store's keys and databases.
 
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +18,10 @@ use crate::concurrency::swap_seqlock::SwapSeqlock;
 
 /// Such commits are rare and short, so their readers poll.
 const POLL_TIME: Duration = Duration::from_millis(1);
+/// A step that nothing has woken for so long waits for a key.
+const STANDSTILL_TIME: Duration = Duration::from_millis(20);
+
+type Timer = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// What keeps the users of keys apart.
 pub(super) struct Locks {
@@ -66,7 +72,31 @@ impl Store {
         self.stripes().claim(keys).await
     }
 
-    /// Whether the applier of a replica waits for keys.
+    /// Awaits a step of replication that takes its locks by itself. Once it stands still, long
+    /// commands end rather than keep their keys. A step that only pauses or reads ends none.
+    pub async fn urgently<T>(&self, step: impl Future<Output = T>) -> T {
+        let mut step = pin!(step);
+        let mut patience = None;
+        let mut urge = None;
+        poll_fn(|cx| {
+            let has_stood_still =
+                patience.take().is_some_and(|mut timer: Timer| timer.as_mut().poll(cx).is_ready());
+            let polled = step.as_mut().poll(cx);
+            if polled.is_ready() || urge.is_some() {
+                return polled;
+            }
+            let mut timer = self.env().timer.sleep(STANDSTILL_TIME);
+            if has_stood_still || timer.as_mut().poll(cx).is_ready() {
+                urge = Some(self.locks.applier.urge());
+            } else {
+                patience = Some(timer);
+            }
+            polled
+        })
+        .await
+    }
+
+    /// Whether a step of replication [waits](Self::urgently).
     pub fn holds_up_applier(&self) -> bool {
         self.locks.applier.is_urged()
     }

@@ -65,6 +65,36 @@ impl Db<'_> {
         if is_string { Ok(is_there) } else { Err(Refusal::WRONG_TYPE) }
     }
 
+    /// Like [`get`](Self::get), but returns `None` for a string with a page, which is not read.
+    ///
+    /// # Errors
+    /// `WRONG_TYPE`; the engine's errors.
+    #[inline]
+    pub async fn get_short(
+        &mut self,
+        key: &[u8],
+        mut visit: impl FnMut(&[u8]) + Send,
+    ) -> Result<Option<bool>> {
+        let mut is_string = true;
+        let mut is_paged = false;
+        let mut visit = |entry: Entry<'_>| match Value::decode(entry.value).as_string() {
+            Some(bytes) => visit(bytes),
+            None if crate::layout::paged_strings::StringHead::of(entry).is_some() => {
+                is_paged = true
+            }
+            None => is_string = false,
+        };
+        let is_there = self.peek_entry(key, &mut visit).await?;
+        if is_paged {
+            return Ok(None);
+        }
+        if is_there {
+            self.touch(key);
+        }
+        self.looked_up(key, is_there);
+        if is_string { Ok(Some(is_there)) } else { Err(Refusal::WRONG_TYPE) }
+    }
+
     /// Stores a string, whatever the key held before.
     ///
     /// # Errors

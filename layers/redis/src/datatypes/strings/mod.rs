@@ -9,6 +9,8 @@ use ferrokit_engine::{Entry, UnixMillis};
 use ferrokit_protocol::refusal::{Refusal, Result};
 
 pub use self::bounded::{BoundedIncrement, Incremented};
+pub use self::parts::range as byte_range;
+pub use crate::db::{STREAMED_BYTES_MIN, StringReader};
 use crate::layout::value::Value;
 pub use crate::write_path::{Condition, Expiry};
 

@@ -198,7 +198,7 @@ pub(crate) async fn write_string_parts<T: Send>(
 }
 
 /// The bytes that GETRANGE returns of a string of this length.
-pub(super) fn range(len: usize, start: i64, end: i64) -> Range<usize> {
+pub fn range(len: usize, start: i64, end: i64) -> Range<usize> {
     let range = span_between(start, end).within(len);
     // As in Redis, an end before the string stands for its first byte, unless the two are reversed.
     let is_reversed = start < 0 && end < 0 && start > end;

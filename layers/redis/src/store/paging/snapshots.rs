@@ -1,4 +1,4 @@
-//! [`Snapshot`]: the pages of one collection as of one moment, for a reader that has given up the latch.
+//! [`Snapshot`]: the pages of one collection or string as of one moment, for a reader that has given up the latch.
 //!
 //! A commit saves each page for the snapshots before it first changes that page. It holds the latch
 //! meanwhile, so a reader that shares it for one page finds either the saved page or the unchanged one.
@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
-use ferrokit_engine::{Entry, KeyspaceId, ReadOptions};
+use ferrokit_engine::{Entry, KeyspaceId, Parts, ReadOptions};
 use ferrokit_primitives::lock;
 use ferrokit_protocol::refusal::{Refusal, Result};
 use ferrokit_work::{Purpose, Reservation};
@@ -47,9 +47,17 @@ struct SavedPages {
 impl SavedPages {
     /// Returns false if the reader may hold no more.
     fn try_add(&mut self, key: &PageKey, page: &Arc<[u8]>) -> bool {
+        let has_room = self.try_reserve(page.len());
         self.bytes += BYTES_PER_PAGE + page.len();
         self.pages.insert(key.clone(), Arc::clone(page));
-        self.bytes <= SAVED_BYTES_MAX && self.memory.try_cover_if_owned(self.bytes).is_ok()
+        has_room
+    }
+
+    /// Makes room for one more page of `len` bytes.
+    fn try_reserve(&mut self, len: usize) -> bool {
+        let bytes = self.bytes + BYTES_PER_PAGE + len;
+        let is_bearable = self.pages.is_empty() || bytes <= SAVED_BYTES_MAX;
+        is_bearable && self.memory.try_cover_if_owned(bytes).is_ok()
     }
 }
 
@@ -97,6 +105,11 @@ impl Snapshot {
         id_of(PAGES, key) == Some(self.id) && matches!(self.page(key), Ok(None))
     }
 
+    /// Ends the snapshot unless it has room for one more page.
+    fn reserve(&self, len: usize) {
+        lock(&self.saved).take_if(|saved| !saved.try_reserve(len));
+    }
+
     /// `None` is a page that could not be read.
     fn save(&self, key: &PageKey, page: Option<&Arc<[u8]>>) {
         let mut saved = lock(&self.saved);
@@ -124,10 +137,19 @@ impl Store {
             if !snapshots.iter().any(|it| it.lacks(key)) {
                 continue;
             }
+            // The page of a string can be very long, so its memory is reserved before it is read.
+            let mut len = 0;
+            let mut measure = |page: Parts<'_>| len = page.value_len();
+            let options = ReadOptions::APPLIED;
+            _ = self.engine().get_parts_with(PAGES, key, &[], &options, &mut measure).await;
+            snapshots.iter().filter(|it| it.lacks(key)).for_each(|it| it.reserve(len));
+            if !snapshots.iter().any(|it| it.lacks(key)) {
+                continue;
+            }
             // A page that does not exist yet is saved empty. No snapshot leads to it.
             let mut page: Arc<[u8]> = Arc::default();
             let mut keep = |entry: Entry<'_>| page = entry.value.into();
-            let read = self.engine().get_with(PAGES, key, &ReadOptions::APPLIED, &mut keep).await;
+            let read = self.engine().get_with(PAGES, key, &options, &mut keep).await;
             for snapshot in snapshots.iter().filter(|it| it.lacks(key)) {
                 snapshot.save(key, read.is_ok().then_some(&page));
             }

@@ -2,10 +2,11 @@
 
 use std::borrow::Cow;
 use std::mem::take;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ferrokit_engine::{Error, WriteBatch, WriteOptions, shrinking};
+use ferrokit_engine::{Error, WriteBatch, WriteOptions, is_shrinking, shrinking};
 use ferrokit_protocol::refusal::{Refusal, Result};
 use smallvec::SmallVec;
 
@@ -86,7 +87,8 @@ impl<'s> Record<'s> {
     pub(crate) async fn seal(&mut self, overlay: Option<&mut Overlay>) -> Result<()> {
         let frozen_at = overlay.as_deref().and_then(|it| it.frozen_at);
         self.pass_on().await?;
-        self.capturing.seal(self.store, &self.readers, overlay).await?;
+        let shrinks = self.shrinks || is_shrinking();
+        shrinking(shrinks, pin!(self.capturing.seal(self.store, &self.readers, overlay))).await?;
         if !self.head.is_empty() || self.parts > 0 {
             let number = self.take_number().await?;
             let time = frozen_at.unwrap_or_else(|| self.store.now());
