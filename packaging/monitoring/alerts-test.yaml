@@ -230,6 +230,18 @@ tests:
             exp_annotations: { summary: "a refuses memory to requests of the tenant shop." }
       - { eval_time: 10m, alertname: FerrokitRequestMemoryRefused }
 
+  - name: metadata that stays full refuses writes
+    interval: 1m
+    input_series:
+      - { series: 'ferrokit_region_shadows_full{job="ferrokit", instance="a"}', values: 0 1x3 }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: FerrokitRegionMetadataFull }
+      - eval_time: 3m
+        alertname: FerrokitRegionMetadataFull
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: a, severity: critical }
+            exp_annotations: { summary: "a refuses writes of shared keys, because their metadata fills its share." }
+
   - name: a log is full for a region that is down and lacks more than it has
     interval: 1m
     input_series:

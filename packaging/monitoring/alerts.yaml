@@ -300,6 +300,13 @@ groups:
           severity: warning
         annotations:
           summary: "The log of {{ $labels.instance }} has dropped changes that the region {{ $labels.peer }} lacks."
+      - alert: FerrokitRegionMetadataFull
+        expr: ferrokit_region_shadows_full{job=~".*ferrokit.*"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes of shared keys, because their metadata fills its share."
       - alert: FerrokitRegionCopyLong
         expr: ferrokit_region_copying{job=~".*ferrokit.*"} == 1
         for: 1h

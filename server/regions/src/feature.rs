@@ -54,9 +54,14 @@ impl Feature for Regions {
         links::end(&RegionServices::new(server, &self));
     }
 
+    async fn upkeep(&self, server: &Services) {
+        self.limit_shadows(server);
+    }
+
     fn reconfigure(&self, services: &Services, subsystem: Subsystem) -> Result<(), Problem> {
         if matches!(subsystem, Subsystem::Feature | Subsystem::DataLimit) {
             self.tune(&services.server().settings);
+            self.limit_shadows(services.server());
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ pub(crate) async fn regions(services: &Services, regions: &Regions, out: &mut Te
     };
     out.field("region_state", state);
     let counters = figures::counters(&open.region, services.store());
-    for (name, _, value) in figures::gauges(&status).into_iter().chain(counters) {
+    for (name, _, value) in figures::gauges(&open.region, &status).into_iter().chain(counters) {
         out.field(name, value);
     }
     last_error(&status.last_error, out);

@@ -28,7 +28,7 @@ pub(crate) fn write(out: &mut String, services: &Services, regions: &Regions) {
     metric(out, "region_copying", "gauge", help, u64::from(status.is_copying));
     let help = "Whether another region has removed this one";
     metric(out, "region_removed", "gauge", help, u64::from(status.is_removed));
-    for (name, help, value) in figures::gauges(&status) {
+    for (name, help, value) in figures::gauges(&open.region, &status) {
         metric(out, name, "gauge", help, value);
     }
     for (name, help, value) in figures::counters(&open.region, services.store()) {

@@ -2,11 +2,11 @@
 
 use std::mem::take;
 
-use ferrokit_engine::{Error, WriteBatch};
+use ferrokit_engine::{Error, WriteBatch, is_shrinking};
 use ferrokit_redis::changes::{Change, Item, Op};
 use ferrokit_redis::shared::Commit;
 use ferrokit_redis::types::KeyType;
-use ferrokit_redis::{ClientId, Db, Result, Store, Tally};
+use ferrokit_redis::{ClientId, Db, Refusal, Result, Store, Tally};
 use smallvec::SmallVec;
 
 use super::loading::PREFETCHED_CELLS;
@@ -17,6 +17,11 @@ use super::{Keys, OpenKey};
 use crate::crdt::{Bytes, Element, Epoch, Head, Kind};
 use crate::shadows::{self, Shadow};
 use crate::views::{Operation, Written, kind_of};
+
+const FULL: Refusal = Refusal::text(
+    "OOM the metadata of shared keys has filled its share of 'maxmemory'; it shrinks when all \
+     regions are linked",
+);
 
 impl Keys {
     pub(super) async fn capture_commit(
@@ -47,6 +52,12 @@ impl Keys {
             let mut open = OpenKey::new(self, db, first.key, shadow, outbox, batch)?;
             open.capture(of_key, &mut after).await?;
             open.save().await?;
+        }
+        // A delivery to a consumer has taken no number, because it stays in its region.
+        let is_sent = reservation.outbox.number.is_some();
+        let adds = || changes.iter().any(|change| matches!(change.op, Op::Create | Op::Update));
+        if self.budget.is_exceeded() && is_sent && !is_shrinking() && adds() {
+            return Err(FULL);
         }
         reservation.add_to(store, batch)?;
         check_size(store, batch)?;

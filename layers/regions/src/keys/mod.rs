@@ -48,6 +48,7 @@ use self::queue::Queue;
 use self::settle::Settling;
 use crate::crdt::Epoch;
 use crate::log::Log;
+use crate::shadows::Budget;
 use crate::state::Local;
 
 /// Chooses keys by their database and name.
@@ -62,6 +63,7 @@ pub struct Keys {
     queue: Mutex<Queue>,
     /// Each export that is under way holds a clone.
     exports: Arc<()>,
+    pub(crate) budget: Budget,
 }
 
 impl Keys {
@@ -73,6 +75,7 @@ impl Keys {
             settling: Default::default(),
             queue: Mutex::new(Queue::new()),
             exports: Arc::default(),
+            budget: Budget::default(),
         }
     }
 

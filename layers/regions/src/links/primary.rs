@@ -30,7 +30,7 @@ pub(crate) struct Primary {
     pub(super) store: Arc<Store>,
     pub(crate) local: Arc<Local>,
     pub(crate) log: Arc<Log>,
-    pub(super) keys: Arc<Keys>,
+    pub(crate) keys: Arc<Keys>,
     pub(super) site: Arc<dyn Site>,
     pub(crate) tasks: Tasks,
     /// Whether its shared databases had keys when it was opened.

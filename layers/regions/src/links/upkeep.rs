@@ -25,6 +25,7 @@ impl Primary {
     pub(super) async fn keep_settling(&self) -> Result<()> {
         let mut counted = None;
         let mut swept_in = None;
+        let mut meter = shadows::Meter::of(&self.store);
         loop {
             let has_more = self.settle_step().await?;
             let entries = shadows::entry_count(&self.store).await?;
@@ -32,7 +33,9 @@ impl Primary {
             if counted.replace((entries, is_at_rest)) != Some((entries, is_at_rest)) {
                 // The estimate of an engine need not reach 0.
                 let is_empty = is_at_rest && entries > 0 && shadows::is_empty(&self.store).await?;
-                self.state().shadow_entries = if is_empty { 0 } else { entries };
+                let left = if is_empty { 0 } else { entries };
+                self.state().shadow_entries = left;
+                meter.update(&self.store, &self.keys.budget, left).await?;
                 // No queue has what is left at rest. One sweep will do: it may be another shard's.
                 let epoch = Some(self.local.epoch());
                 if is_at_rest && entries > 0 && !is_empty && swept_in != epoch {

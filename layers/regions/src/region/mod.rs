@@ -79,6 +79,21 @@ impl Region {
         self.primary.status()
     }
 
+    /// The estimated size of the metadata of changes that have not settled. It is a backlog of the store.
+    pub fn shadow_bytes(&self) -> u64 {
+        self.primary.keys.budget.bytes()
+    }
+
+    /// Beyond this size of that metadata, local writes of shared keys are refused unless they remove data.
+    pub fn limit_shadow_bytes(&self, bytes_max: u64) {
+        self.primary.keys.budget.set_bytes_max(bytes_max);
+    }
+
+    /// Whether they are refused now.
+    pub fn are_shadows_full(&self) -> bool {
+        self.primary.keys.budget.is_exceeded()
+    }
+
     /// Returns what this run has done.
     pub fn counters(&self) -> &Counters {
         &self.primary.local.counters

@@ -12,6 +12,7 @@
 //! is not stored.
 
 mod bucket;
+mod budget;
 mod shadow;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,8 @@ use ferrokit_redis::keyspaces::{SHADOWS, side_key, split_side_key};
 use ferrokit_redis::{Refusal, Result, Store};
 use smallvec::SmallVec;
 
+pub use self::budget::Budget;
+pub(crate) use self::budget::Meter;
 pub use self::shadow::Shadow;
 
 const PROBED_ENTRIES: usize = 64;

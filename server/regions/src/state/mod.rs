@@ -103,6 +103,13 @@ impl Regions {
         std::mem::replace(&mut *lock(&self.failure), failure.clone()) != failure
     }
 
+    /// The limit follows the size of the data, so it is renewed often.
+    pub(crate) fn limit_shadows(&self, server: &ferrokit_server_core::commands::Services) {
+        if let Some(open) = &*self.open.load() {
+            open.region.limit_shadow_bytes(options::shadow_bytes_max(server));
+        }
+    }
+
     /// Makes the region use the current parameters.
     pub(crate) fn tune(&self, settings: &Settings) {
         if let Some(open) = self.open.load_full() {

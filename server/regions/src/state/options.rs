@@ -5,6 +5,7 @@ use std::time::Duration;
 use ferrokit_engine::{Error, Result};
 use ferrokit_redis::Store;
 use ferrokit_regions::{Options, Scope, Tuning};
+use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::configuration::settings::Settings;
 
 use crate::parameters::RegionSettings;
@@ -16,6 +17,7 @@ const PLAIN: &str = "no";
 /// The log keeps at most this share of `maxmemory`, unless that is less than these bytes.
 const LOG_SHARE: u64 = 4;
 const LOG_BYTES_MIN: u64 = 256 << 10;
+const SHADOW_SHARE: u64 = 4;
 
 /// The name that the parameters give.
 pub(crate) fn configured_name(settings: &Settings) -> Option<String> {
@@ -90,6 +92,14 @@ fn log_bytes_max(settings: &Settings) -> u64 {
     match settings.maxmemory.get() {
         0 => configured,
         limit => configured.min((limit / LOG_SHARE).max(LOG_BYTES_MIN)),
+    }
+}
+
+/// The metadata of shared keys has a share beside `maxmemory`, and what the data leaves of that.
+pub(crate) fn shadow_bytes_max(server: &Services) -> u64 {
+    match server.settings.maxmemory.get() {
+        0 => u64::MAX,
+        limit => limit / SHADOW_SHARE + limit.saturating_sub(server.persistence.data_bytes()),
     }
 }
 

@@ -95,6 +95,9 @@ test("a log that no longer reaches back to a region is a warning", async () => {
       eu.cli(`SET large ${Math.random()}${"x".repeat(200_000)}`);
       assert.match(await user.textOf(), /The log for the region us is full/);
     });
+    eu.cli(`MSET ${Array.from({ length: 1000 }, (_, number) => `key${number} v`).join(" ")}`);
+    eu.cli("CONFIG SET maxmemory 100kb");
+    await user.sees("The metadata of shared keys is full.");
     await user.leave();
   } finally {
     await Promise.all([eu.stop(), us.stop()]);

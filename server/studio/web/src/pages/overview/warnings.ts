@@ -134,6 +134,14 @@ function* ofCopies(info: Figures): Generator<Warning> {
 }
 
 function* ofRegions(info: Figures): Generator<Warning> {
+  if (info.number("region_shadows_full") === 1) {
+    yield {
+      tone: "bad",
+      title: "The metadata of shared keys is full.",
+      detail:
+        "Their writes are refused until it settles. Bring back or remove a region that is away, or raise maxmemory.",
+    };
+  }
   for (const [, peer] of info.records(/^region_peer\d+$/)) {
     const name = toText(peer.text("name"));
     const state = peer.text("state");
