@@ -38,6 +38,8 @@ pub struct Module {
     pub configure: Option<Configure>,
     /// Its figures in INFO.
     pub report: Option<Report>,
+    /// The memory that it keeps for a store, as in indexes and caches. INFO shows it among the holders.
+    pub held_bytes: Option<fn(&Store) -> u64>,
 }
 
 impl Module {
@@ -51,6 +53,7 @@ impl Module {
             jobs: Vec::new(),
             configure: None,
             report: None,
+            held_bytes: None,
         }
     }
 

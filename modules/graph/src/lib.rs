@@ -45,6 +45,7 @@ pub fn module() -> Module {
     let graphs = Arc::new(Graphs::default());
     module.attach(Arc::clone(&graphs));
     module.configure = Some(Box::new(move |parameter| graphs.configure(parameter)));
+    module.held_bytes = Some(|store| Graphs::of(store).map_or(0, Graphs::held_bytes));
     module.report = Some(|store| Graphs::of(store).map(Graphs::report).unwrap_or_default());
     module
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use ferrokit_module::types::{
     PayloadReader, PayloadWriter, TypeName, ValueReader, ValueType, ValueWriter,
 };
+use ferrokit_module::work::Holding;
 use ferrokit_module::{Db, Result, require, unless_wrong_type};
 
 use crate::array::{Array, Bytes, HELD_STRIPES};
@@ -228,7 +229,8 @@ pub async fn merge(db: &mut Db<'_>, key: &[u8], sources: &[(&[u8], i64)]) -> Res
     let mut scope = db.begin(keys).await;
     let mut inside = db.within(&mut scope);
     let dimensions = Writer::open(&mut inside, key).await?.info.dimensions;
-    let mut sum = Sum { dimensions, count: 0, stripes: BTreeMap::new() };
+    let mut sum =
+        Sum { dimensions, count: 0, stripes: BTreeMap::new(), memory: Holding::default() };
     for (source, weight) in sources {
         sum.add(Reader::open(&mut inside, source).await?, *weight).await?;
         inside.store().pause().await;
@@ -245,6 +247,7 @@ struct Sum {
     count: i64,
     /// The counters of the stripes that any of the sketches uses, by their offsets.
     stripes: BTreeMap<u64, Vec<i64>>,
+    memory: Holding,
 }
 
 impl Sum {
@@ -260,6 +263,9 @@ impl Sum {
         for (offset, len) in array.used_stripes(&mut sketch.value).await? {
             let mut stripe = Bytes::from_elem(0, len);
             array.read(&mut sketch.value, offset, &mut stripe).await?;
+            if !self.stripes.contains_key(&offset) {
+                self.memory.add(Holding::bytes_of_copy(len / COUNTER_BYTES * size_of::<i64>()))?;
+            }
             let sums = self.stripes.entry(offset).or_insert_with(|| vec![0; len / COUNTER_BYTES]);
             for (sum, counter) in sums.iter_mut().zip(stripe.as_chunks().0) {
                 add(sum, u32::from_le_bytes(*counter).into())?;

@@ -91,7 +91,14 @@ pub fn module() -> Module {
     module.job("search-files", jobs::keep_files);
     module.job("search-embed", jobs::embed_documents);
     module.report = Some(report);
+    module.held_bytes = Some(held_bytes);
     module
+}
+
+fn held_bytes(store: &Store) -> u64 {
+    let of_indexes = Catalog::of(store).map_or(0, |catalog| catalog.budget.in_memory());
+    let of_cursors = store.attached::<Arc<Cursors>>().map_or(0, |cursors| cursors.size().1);
+    (of_indexes + of_cursors) as u64
 }
 
 fn report(store: &Store) -> Vec<(&'static str, u64)> {

@@ -45,6 +45,7 @@ pub fn module() -> Module {
     module.configure = Some(Box::new(move |parameter| {
         caches.set_limit(parameter("vset-max-memory").and_then(|bytes| bytes.parse().ok()));
     }));
+    module.held_bytes = Some(|store| Caches::of(store).map_or(0, Caches::held_bytes));
     module.report = Some(|store| Caches::of(store).map(Caches::report).unwrap_or_default());
     module.job("ferrokit-vsets", sweep::run);
     module

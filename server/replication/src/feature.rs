@@ -49,6 +49,11 @@ impl Feature for Replicating {
         }
     }
 
+    fn held_memory(&self) -> Option<(&'static str, u64)> {
+        let extents = self.replication.command_streams.extents();
+        Some(("replication", extents.map(|extent| extent.kept_bytes()).sum()))
+    }
+
     fn seed(self: Arc<Self>, server: &Arc<Services>) {
         *lock(&self.seeded) = links::seed(&ReplicationServices::new(server, &self.replication));
     }

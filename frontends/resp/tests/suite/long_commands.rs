@@ -2,6 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
 use crate::support::*;
 
 const OK: &str = "+OK\r\n";
@@ -153,4 +156,29 @@ mod graphs {
         drop((client, operator));
         server.expect_success();
     }
+}
+
+#[test]
+fn a_script_does_not_hold_up_the_writes_of_a_redis_primary() {
+    let server = server();
+    let [mut reader, mut observer] = [(); 2].map(|()| server.client());
+    let primary = TcpListener::bind("127.0.0.1:0").unwrap();
+    observer.ask(&format!("REPLICAOF 127.0.0.1 {}", primary.local_addr().unwrap().port()));
+    let mut link = primary.accept().unwrap().0;
+    for line in BufReader::new(link.try_clone().unwrap()).lines() {
+        match line.unwrap().as_str() {
+            "PING" => link.write_all(b"+PONG\r\n").unwrap(),
+            "REPLCONF" | "INFO" => link.write_all(OK.as_bytes()).unwrap(),
+            "PSYNC" => break,
+            _ => {}
+        }
+    }
+    // An empty file, without a checksum.
+    write!(link, "+FULLRESYNC {} 0\r\n$18\r\nREDIS0011", "a".repeat(40)).unwrap();
+    link.write_all(b"\xff\0\0\0\0\0\0\0\0").unwrap();
+    until("it follows", || info_field(&mut observer, "master_link_status") == "up");
+    start(&mut reader, &mut observer, &["EVAL_RO", "while true do end", "1", "k"]);
+    link.write_all(&request(&["SET", "k", "new"])).unwrap();
+    expect_error(&mut reader, "held up replication");
+    until("it is applied", || observer.ask("EXISTS k").integer() == 1);
 }

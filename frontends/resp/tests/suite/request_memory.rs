@@ -186,6 +186,45 @@ fn a_subscriber_without_room_is_cut_off() {
 }
 
 #[test]
+fn watches_subscriptions_and_waits_keep_their_memory_reserved() {
+    let server = server();
+    let mut observer = server.client();
+    let names: Vec<String> = (0..40_000).map(|number| number.to_string()).collect();
+    let of = |command, count: usize| {
+        let names = names[..count].iter().map(String::as_str);
+        Vec::from_iter([command].into_iter().chain(names).chain(["0"]))
+    };
+    for command in ["WATCH", "SUBSCRIBE", "BLPOP"] {
+        let mut client = server.client();
+        client.send(&request(&of(command, 5000)));
+        until("it is reserved", || reserved(&mut observer, "mem_requests") > MIB);
+        drop(client);
+        until("it is released", || reserved(&mut observer, "mem_requests") == 0);
+        let mut client = server.client();
+        client.send(&request(&of(command, names.len())));
+        expect_error(&mut client, NO_ROOM);
+    }
+}
+
+#[test]
+fn a_watch_without_room_aborts_its_transaction() {
+    let server = server();
+    let mut client = server.client();
+    let keys: Vec<String> = (0..60_000).map(|number| number.to_string()).collect();
+    for keys in keys.chunks(200) {
+        client.send(&request(&Vec::from_iter(
+            ["WATCH"].into_iter().chain(keys.iter().map(|it| &**it)),
+        )));
+        client.read_value();
+    }
+    assert!(reserved(&mut client, "mem_requests_refusals") > 0);
+    client.ask("MULTI");
+    client.ask("SET written 1");
+    client.ask("EXEC");
+    client.check("EXISTS written", ":0\r\n");
+}
+
+#[test]
 fn small_commands_reserve_nothing() {
     let server = server();
     let mut client = server.client();

@@ -53,6 +53,10 @@ impl Graphs {
         self.cache.trim(self.settings.cached_queries_max());
     }
 
+    pub(crate) fn held_bytes(&self) -> u64 {
+        self.cache.size().1 as u64
+    }
+
     pub(crate) fn report(&self) -> Vec<(&'static str, u64)> {
         let (count, bytes) = self.cache.size();
         vec![("graph_cached_queries", count as u64), ("graph_cached_bytes", bytes as u64)]

@@ -12,7 +12,7 @@ use ferrokit_module::{End, Refusal, pace};
 
 use super::{Budget, Limits, Part, Patch, Patches, Waiter};
 
-const STEPS_PER_LOOK: usize = 1024;
+const STEPS_PER_LOOK: usize = 256;
 const STEPS_PER_ACCESS: usize = 16;
 /// A query lets the other clients of its thread run after so long. It is short, because the
 /// thread looks at its sockets only after some dozens of turns.
@@ -20,7 +20,7 @@ const TURN_TIME: Duration = Duration::from_micros(100);
 /// A reader holds up writers for so long. Its further reads from a snapshot cost more.
 const LATCHED_TIME: Duration = Duration::from_micros(500);
 /// A turn also ends after so many steps, whatever the clock says.
-const TURN_STEPS: usize = 16 * STEPS_PER_LOOK;
+const TURN_STEPS: usize = 64 * STEPS_PER_LOOK;
 /// The copies of pages that a reader keeps.
 const READ_PAGES_MAX: usize = 2048;
 /// A writer that holds more, or more than its limit of memory, goes on in a copy of the graph.

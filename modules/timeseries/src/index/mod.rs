@@ -54,6 +54,7 @@ pub(crate) fn install(module: &mut Module) {
     });
     module.job("ferrokit-labels", follow);
     module.report = Some(report);
+    module.held_bytes = Some(held_bytes);
 }
 
 /// TS.QUERYINDEX: the series that pass a filter, in the order of their keys.
@@ -169,13 +170,18 @@ async fn follow(mut job: Job<'_>) {
     }
 }
 
-fn report(store: &Store) -> Vec<(&'static str, u64)> {
+fn sum_of(store: &Store, figure: fn(&Slot) -> &AtomicU64) -> u64 {
     let slots = store.attached::<Indexes>().map_or(&[][..], |indexes| &indexes.0);
-    let sum = |figure: fn(&Slot) -> &AtomicU64| {
-        slots.iter().map(|slot| figure(slot).load(Ordering::Relaxed)).sum()
-    };
+    slots.iter().map(|slot| figure(slot).load(Ordering::Relaxed)).sum()
+}
+
+fn held_bytes(store: &Store) -> u64 {
+    sum_of(store, |slot| &slot.bytes)
+}
+
+fn report(store: &Store) -> Vec<(&'static str, u64)> {
     vec![
-        ("timeseries_indexed_series", sum(|slot| &slot.series)),
-        ("timeseries_index_bytes", sum(|slot| &slot.bytes)),
+        ("timeseries_indexed_series", sum_of(store, |slot| &slot.series)),
+        ("timeseries_index_bytes", held_bytes(store)),
     ]
 }

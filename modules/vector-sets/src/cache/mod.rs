@@ -79,9 +79,13 @@ impl Caches {
         self.budget.set_limit(bytes.unwrap_or(DEFAULT_LIMIT));
     }
 
+    pub(crate) fn held_bytes(&self) -> u64 {
+        self.budget.in_memory() as u64
+    }
+
     pub(crate) fn report(&self) -> Vec<(&'static str, u64)> {
         vec![
-            ("vset_cache_bytes", self.budget.in_memory() as u64),
+            ("vset_cache_bytes", self.held_bytes()),
             ("vset_cached_sets", self.registry().by_id.len() as u64),
             ("vset_cache_misses", self.misses.load(Relaxed)),
         ]

@@ -23,6 +23,7 @@ use ferrokit_protocol::{Protocol, Reply};
 use ferrokit_work::{FREE_BYTES, Stop, Work};
 
 use super::address::Address;
+use super::outbox::Outbox;
 use super::push::{Invalidation, Push};
 use super::wait_state::{Unblocking, WaitState};
 use crate::access::user::User;
@@ -150,7 +151,7 @@ pub struct Client {
     /// Its output exceeded the limit of its class.
     is_over_limit: AtomicBool,
     has_pushes: AtomicBool,
-    outbox: Mutex<Vec<u8>>,
+    outbox: Mutex<Outbox>,
     waker: Mutex<Option<Waker>>,
     settings: Arc<Settings>,
     /// The bound of unsent output for any class.
@@ -177,8 +178,6 @@ impl Endpoints {
 
 /// The size of the buffers that every active connection gets.
 pub(crate) const STANDARD_BUFFER_BYTES: usize = 64 << 10;
-/// The memory that an empty outbox keeps.
-const OUTBOX_KEPT_BYTES: usize = 512;
 
 impl Client {
     pub fn new(
@@ -384,8 +383,7 @@ impl Client {
     /// to `reply` first.
     pub(crate) fn set_protocol(&self, protocol: Protocol, reply: &mut Reply) {
         let mut outbox = lock(&self.outbox);
-        reply.raw(&outbox);
-        outbox.clear();
+        outbox.move_to(reply);
         let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
         self.protocol.store(version, Ordering::Relaxed);
         reply.set_protocol(protocol);
@@ -431,15 +429,15 @@ impl Client {
         }
         let mut outbox = lock(&self.outbox);
         let waiting = self.sizes.unsent.load(Ordering::Relaxed) + outbox.len();
-        // The pushes are reserved when they become replies.
-        let lacks_memory =
-            waiting + len > FREE_BYTES && outbox.len() + len > self.work.room_bytes();
+        // The replies will need room for the pushes too.
+        let lacks_memory = waiting + len > FREE_BYTES
+            && (len > self.work.room_bytes() || !outbox.try_reserve(&self.work, len));
         if waiting + len > self.output_limit() || lacks_memory {
-            *outbox = Vec::new();
+            *outbox = Outbox::default();
             drop(outbox);
             return self.end_over_limit();
         }
-        write(&mut outbox, self.protocol());
+        write(&mut outbox.bytes, self.protocol());
         drop(outbox);
         if !self.has_pushes.swap(true, Ordering::AcqRel) {
             self.wake();
@@ -459,9 +457,7 @@ impl Client {
         // This comes first, so that a push that arrives now announces itself again.
         self.has_pushes.store(false, Ordering::Release);
         let mut outbox = lock(&self.outbox);
-        reply.raw(&outbox);
-        outbox.clear();
-        outbox.shrink_to(OUTBOX_KEPT_BYTES);
+        outbox.move_to(reply);
     }
 
     /// Bytes of unsent output, replies and pushes.
@@ -475,7 +471,7 @@ impl Client {
         let buffers: usize = sizes.iter().map(|size| size.load(Ordering::Relaxed)).sum();
         let session = [&self.sizes.queued, &self.sizes.interests];
         let session: usize = session.iter().map(|size| size.load(Ordering::Relaxed)).sum();
-        size_of::<Self>() + buffers + session + lock(&self.outbox).capacity()
+        size_of::<Self>() + buffers + session + lock(&self.outbox).bytes.capacity()
     }
 
     /// Memory that the client causes: what its session keeps, and buffers beyond the size that

@@ -102,6 +102,14 @@ impl ClientTable {
     pub fn memory_bytes(&self) -> usize {
         self.memory.heavy_bytes.load(Ordering::Relaxed) + self.count() * IDLE_BYTES
     }
+
+    /// The part of that for which they have no reservations.
+    pub(crate) fn unreserved_bytes(&self) -> usize {
+        let unreserved = |client: &Arc<Client>| {
+            client.sizes.counted.load(Ordering::Relaxed).saturating_sub(client.work.held_bytes())
+        };
+        lock(&self.memory.heavy).values().map(unreserved).sum::<usize>() + self.count() * IDLE_BYTES
+    }
 }
 
 impl Settings {

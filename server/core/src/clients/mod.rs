@@ -15,6 +15,7 @@ mod key_events;
 pub(crate) mod line;
 mod memory;
 pub(crate) mod monitor;
+mod outbox;
 pub mod pause;
 pub mod pubsub;
 mod push;

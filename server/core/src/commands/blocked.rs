@@ -13,6 +13,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use ferrokit_protocol::{OwnedCommand, Reply};
 use ferrokit_redis::Waiter;
+use ferrokit_redis::strings::StringReader;
+use ferrokit_work::Reservation;
 
 use super::seams::Errand;
 use super::suspension::Suspension;
@@ -43,6 +45,10 @@ pub struct Blocked {
     pub errand: Option<Errand>,
     /// Present if the handler of a module answers it.
     pub(crate) suspension: Option<Suspension>,
+    /// Present if the reply has only its header yet. Nothing may come between the two.
+    pub(crate) string: Option<StringReader>,
+    /// That of very many keys.
+    pub(super) memory: Reservation,
 }
 
 impl Blocked {
@@ -55,6 +61,8 @@ impl Blocked {
             retry: None,
             errand,
             suspension: None,
+            string: None,
+            memory: Reservation::default(),
         }
     }
 

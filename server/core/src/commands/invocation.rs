@@ -12,6 +12,7 @@ use super::admission::{self, Admitted, Rejection};
 use super::context::{Context, Origin, Request};
 use super::effects::Effect;
 use super::entry::{CommandEntry, Handler};
+use super::many_arguments::{self, FEW_ARGUMENTS};
 use super::seams::READ_ONLY;
 use super::session::Modes;
 use super::supervision::{self, Supervised};
@@ -42,7 +43,11 @@ pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
     let had_room = !cx.reply.has_overflowed();
     let was_stoppable = work::replace_stoppable(entry.is_stoppable());
     let supervised = Supervised::of(cx);
+    let mut memory = work::Reservation::default();
     let mut outcome = match entry.handler(admitted) {
+        _ if cx.args.len() > FEW_ARGUMENTS && many_arguments::reserve(cx, &mut memory).is_err() => {
+            Err(work::Stop::NO_MEMORY.into())
+        }
         handler if supervised.has_rules => supervised.run(start_under_rules(cx, handler)).await,
         Handler::Immediate(handler) => handler(cx),
         Handler::Async(handler) => supervised.run(handler.start(cx)).await,
@@ -51,6 +56,9 @@ pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
         }
         Handler::Container => Err(Refusal::wrong_arity(entry.name)),
     };
+    if memory.bytes() > 0 {
+        many_arguments::keep_while_blocked(cx, memory);
+    }
     let has_written_nothing = work::replace_stoppable(was_stoppable);
     let has_failed = outcome.is_err() || cx.reply.has_overflowed();
     // The reads of a run that overflows run again, fewer at a time.

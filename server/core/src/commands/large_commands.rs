@@ -30,7 +30,7 @@ pub(super) fn needs_single_commands(services: &Services) -> bool {
 #[inline]
 pub(super) fn note(cx: &Context<'_>, mark: usize) {
     let [request_max, reply_max] = thresholds(cx.services);
-    let reply_bytes = cx.reply.mark().saturating_sub(mark) as u64;
+    let reply_bytes = (cx.reply.mark().saturating_sub(mark) + cx.session.streamed_bytes()) as u64;
     if cx.args.extent() as u64 > request_max || reply_bytes > reply_max {
         log(cx, reply_bytes);
     }

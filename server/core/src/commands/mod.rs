@@ -15,7 +15,7 @@
 //! | `dispatch`, `run`, `sharing` | how the workers hand over requests |
 //! | `context`, `services`, `scratch`, `replying` | what a handler gets, and how it writes maps |
 //! | `session`, `transacting`, `blocked` | what a client keeps between commands |
-//! | `supervision` | lists a long command, and ends it early |
+//! | `supervision`, `many_arguments` | lists a long command, and ends it early; reserves for its arguments |
 //! | `metering`, `effects`, `tracked_reads` | what a command leaves in statistics, logs and tracking |
 //! | `permission`, `redaction` | whether a user may run a request; what logs may show of it |
 //! | [`seams`], [`per_client`] | where features plug in; what they keep for a client |
@@ -37,6 +37,7 @@ pub mod entry;
 pub mod importing;
 pub mod invocation;
 mod large_commands;
+mod many_arguments;
 pub mod metering;
 pub mod module_call;
 mod module_frontend;

@@ -28,6 +28,7 @@ pub struct ListedModule {
     pub version: u32,
     configure: Option<Configure>,
     pub report: Option<Report>,
+    pub(crate) held_bytes: Option<fn(&ferrokit_redis::Store) -> u64>,
 }
 
 /// The command of a request.
@@ -70,8 +71,8 @@ impl Registry {
                 entry.module = Some(name);
                 entries.push(entry);
             }
-            let Module { version, configure, report, .. } = module;
-            modules.push(ListedModule { name, version, configure, report });
+            let Module { version, configure, report, held_bytes, .. } = module;
+            modules.push(ListedModule { name, version, configure, report, held_bytes });
         }
         entries.sort_by(|one, other| one.name.split('|').cmp(other.name.split('|')));
         number(&mut entries)?;

@@ -83,6 +83,12 @@ pub struct Urgencies {
     pub change_of_role: Urgency,
 }
 
+/// Keeps the requests within what the rest of the process leaves of the budget. A limit that was given
+/// stays as it is.
+fn gauge_of_budget(settings: Arc<Settings>) -> ferrokit_work::Gauge {
+    Box::new(move |wanted| crate::system::room::room_bytes(settings.budget_of_requests()?, wanted))
+}
+
 impl Deref for Services {
     type Target = Shared;
 
@@ -140,6 +146,7 @@ impl Services {
         let persistence =
             Persistence::new(&shared.host, &shared.pool, config, Arc::clone(&statistics))?;
         let services = Self::of_tenant(shared, settings, statistics, persistence, None);
+        services.request_memory.set_gauge(gauge_of_budget(Arc::clone(&services.settings)));
         services.apply_request_memory();
         Ok(services)
     }

@@ -116,9 +116,18 @@ pub struct Session {
     pub meter: Meter,
     /// The connection ends after the replies written so far.
     pub is_closing: bool,
+    /// Its replies go to a connection, which can send a long string piece by piece.
+    pub(crate) takes_streams: bool,
 }
 
 impl Session {
+    /// The bytes that the connection is yet to add to the last reply.
+    #[inline]
+    pub(crate) fn streamed_bytes(&self) -> usize {
+        let string = self.blocked.as_ref().and_then(|blocked| blocked.string.as_ref());
+        string.map_or(0, |string| string.remaining() + "\r\n".len())
+    }
+
     pub fn new(services: &Services, client: Arc<Client>, worker: usize) -> Self {
         let user = services.access.users.default_user();
         Self {
@@ -137,6 +146,7 @@ impl Session {
             has_pushed: false,
             transacting: None,
             blocked: None,
+            takes_streams: false,
             retries_after: None,
             outbox: None,
             library_change: None,

@@ -33,7 +33,7 @@ pub(super) fn end(cx: &mut Context<'_>) {
         _ if cx.entry.treatment.contains(Treatment::RUNS_QUEUE) => MULTI_BYTES + bytes_of(cx.args),
         _ => bytes_of(cx.args),
     };
-    let bytes_out = cx.reply.mark().saturating_sub(mark);
+    let bytes_out = cx.reply.mark().saturating_sub(mark) + cx.session.streamed_bytes();
     let slot = cx.session.routing.slot.get();
     let hot_keys = &cx.services.statistics.hot_keys;
     if hot_keys.is_active() {

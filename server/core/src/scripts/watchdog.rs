@@ -17,8 +17,12 @@ use ferrokit_work as work;
 use crate::configuration::settings::Settings;
 use crate::system::lock;
 
-/// How long a script runs before the other tasks of its worker do.
-const SLICE: Duration = Duration::from_millis(1);
+/// How long a script runs before the other tasks of its worker do. Most end within their first slice,
+/// and so never keep their keys from those tasks.
+const FIRST_SLICE: Duration = Duration::from_millis(1);
+const SLICE: Duration = Duration::from_micros(100);
+/// A check that comes so long after the last one is late.
+const CHECK_TIME_MAX: Duration = Duration::from_micros(150);
 /// Only a few, because a script may spend any time in libraries between its commands.
 const UNCHECKED_COMMANDS_MAX: u8 = 3;
 const KILLED: Stop = Stop("Script killed by user with SCRIPT KILL...");
@@ -135,6 +139,8 @@ pub(crate) struct Watchdog<'s> {
     request: Command<'s>,
     /// When the slice began. The first one begins with the first check.
     resumed_at: Option<Duration>,
+    checked_at: Option<Duration>,
+    was_check_late: bool,
     unchecked_commands: u8,
     has_written: bool,
     running: Option<Arc<RunningScript>>,
@@ -155,6 +161,8 @@ impl<'s> Watchdog<'s> {
             kind,
             request,
             resumed_at: None,
+            checked_at: None,
+            was_check_late: false,
             unchecked_commands: 0,
             has_written: false,
             running: None,
@@ -192,13 +200,19 @@ impl<'s> Watchdog<'s> {
         self.unchecked_commands <= UNCHECKED_COMMANDS_MAX && self.running.is_none()
     }
 
+    pub(crate) fn was_check_late(&self) -> bool {
+        self.was_check_late
+    }
+
     /// Gives way if the slice is over.
     pub(crate) async fn check(&mut self) -> Result<(), Stop> {
         self.unchecked_commands = 0;
         check_work()?;
         let now = self.clock.monotonic();
         let resumed_at = *self.resumed_at.get_or_insert(now);
-        if now < resumed_at + SLICE {
+        let last_check = self.checked_at.replace(now);
+        self.was_check_late = last_check.is_some_and(|last| now > last + CHECK_TIME_MAX);
+        if now < resumed_at + if self.running.is_some() { SLICE } else { FIRST_SLICE } {
             return Ok(());
         }
         let script = self.register(resumed_at);
@@ -219,6 +233,7 @@ impl<'s> Watchdog<'s> {
         }
         crate::system::rounds::next_round().await;
         self.resumed_at = Some(self.clock.monotonic());
+        self.checked_at = self.resumed_at;
         check_work()?;
         if script.fate.get() == Some(&Fate::Killed) { Err(KILLED) } else { Ok(()) }
     }

@@ -9,6 +9,7 @@ mod micros_clock;
 pub mod pool;
 pub(crate) mod process;
 mod quiet;
+pub(crate) mod room;
 pub mod rounds;
 
 use std::pin::Pin;

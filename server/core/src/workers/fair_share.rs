@@ -27,7 +27,7 @@ use super::tenant_shares::{Share, TenantShares};
 use crate::system::rounds::next_round;
 
 /// How long a connection may run before it lets others go on.
-const TURN_TIME: Duration = Duration::from_micros(100);
+pub(super) const TURN_TIME: Duration = Duration::from_micros(100);
 /// How much longer it may run to finish its last few requests. Coming back for them would cost a poll
 /// of the sockets, and what was prefetched for them.
 const GRACE_TIME: Duration = Duration::from_micros(300);
@@ -238,15 +238,15 @@ impl FairShare {
         turn.counted_until = self.clock.monotonic();
     }
 
-    /// Queues a batch that has run for a whole turn, if its tenant is ahead. After a shorter slice it
-    /// goes on at once, since it may hold keys.
-    pub(super) async fn wait_after_slice(
+    /// Queues a batch that has run for a whole turn, if its tenant is ahead or a quiet one would wait
+    /// for it.
+    pub(super) async fn wait_after_turn(
         &self,
         share: &Rc<TenantShare>,
         time: Duration,
         now: Duration,
     ) {
-        if time >= TURN_TIME && self.tenants.must_queue(share, now) {
+        if self.tenants.must_queue(share, now) || self.tenants.has_quiet(now) {
             self.queue(share, time).await;
         }
     }

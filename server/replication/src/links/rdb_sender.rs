@@ -173,8 +173,11 @@ fn take_with_tenants(services: &ReplicationServices, frozen: &Frozen<'_>) -> Res
     let mut spoilers = BTreeSet::new();
     for _ in 0..ATTEMPTS {
         let awake = Vec::from_iter(spoilers.iter().filter_map(|it| services.awake_tenants.on(*it)));
-        let claims =
-            awake.iter().map(|it| host.wait(Transaction::begin(it.store(), KeySet::all())));
+        // One tenant's script must not keep the writers of the others waiting.
+        let claims = awake.iter().map(|tenant| {
+            let store = tenant.store();
+            host.wait(store.urgently(Transaction::begin(store, KeySet::all())))
+        });
         let _no_writers = Vec::from_iter(claims);
         let store = frozen.take_store()?;
         let unfinished = host.wait(store.partitions_within_commit())?;

@@ -1,7 +1,7 @@
 //! [`Connection`]: a client that pipelines requests, and passes over long replies quickly.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 
 use crate::support::Client;
 
@@ -29,6 +29,14 @@ pub(super) struct Connection(BufReader<TcpStream>);
 impl Connection {
     pub(super) fn to(port: u16) -> Self {
         Self(BufReader::with_capacity(1 << 16, Client::connect(port).0))
+    }
+
+    /// For requests that do not get one reply each, or end their connection.
+    pub(super) fn run_to_end(&mut self, requests: &Requests) {
+        // The server may close the connection at any point.
+        _ = self.0.get_mut().write_all(&requests.bytes);
+        _ = self.0.get_mut().shutdown(Shutdown::Write);
+        _ = std::io::copy(&mut self.0, &mut std::io::sink());
     }
 
     /// Returns the last string in the replies, or the first error.

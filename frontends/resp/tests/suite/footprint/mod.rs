@@ -11,7 +11,7 @@ mod world;
 
 use std::collections::BTreeSet;
 
-use self::row::Row;
+use self::row::{Row, Section};
 use self::world::World;
 
 /// What any command may take without a reservation: a few buffers, each of which is too small for one.
@@ -21,7 +21,7 @@ const SCARCE_BYTES: u64 = 1 << 20;
 /// A turn may take one part in so many of its command's work.
 const PARTS_OF_WORK: u64 = 5;
 /// It may also take as long as two plain copies of a large collection, which this request makes.
-const PLAIN_COPIES: &str = "HGETALL hash ; HGETALL hash";
+const PLAIN_COPIES: &str = "ECHO plain@ => HGETALL plain ; HGETALL plain";
 /// A note is needless if its row stays below one part in so many of the bound. Between the two, a row
 /// passes with and without the note, so that noise decides nothing.
 const PARTS_OF_BOUND: u64 = 4;
@@ -100,12 +100,17 @@ fn faults_of(world: &mut World, row: Row, copies_micros: u64) -> Vec<&'static st
 
 #[test]
 fn commands_reserve_their_memory_and_give_way() {
-    let mut world = World::new();
+    let report: String = Section::all().iter().map(report_of_laws).collect();
+    assert!(report.is_empty(), "\n{report}");
+}
+
+fn report_of_laws(section: &Section) -> String {
+    let mut world = World::of(section);
     // A build may lack some modules.
     let known = world.command_names();
     let mut copies_micros = time_plain_copies(&mut world);
     let mut report = String::new();
-    for row in Row::all().filter(|row| row.is_measured() && row.runs_with(&known)) {
+    for row in section.rows.iter().copied().filter(|row| row.runs_with(&known)) {
         let mut faults = faults_of(&mut world, row, copies_micros);
         for _ in 1..ATTEMPTS {
             if faults.is_empty() {
@@ -119,17 +124,22 @@ fn commands_reserve_their_memory_and_give_way() {
         }
         report.extend(faults.iter().map(|fault| format!("{fault}: {}\n", row.text)));
     }
-    assert!(report.is_empty(), "\n{report}");
+    report
 }
 
 /// A refusal of memory takes other paths than a grant: loops must end, and errors must arrive.
 #[test]
 fn short_requests_end_when_they_lack_memory() {
-    let mut world = World::new();
+    let report: String = Section::all().iter().map(report_of_scarcity).collect();
+    assert!(report.is_empty(), "\n{report}");
+}
+
+fn report_of_scarcity(section: &Section) -> String {
+    let mut world = World::of(section);
     let known = world.command_names();
-    let is_chosen = |row: &Row| row.is_measured() && row.runs_with(&known) && row.is_short();
+    let is_chosen = |row: &Row| row.runs_with(&known) && row.is_short() && !row.has_note("refused");
     let mut report = String::new();
-    for row in Row::all().filter(is_chosen).filter(|row| !row.has_note("refused")) {
+    for row in section.rows.iter().copied().filter(is_chosen) {
         let mut fault = || {
             let (footprint, error) = world.run(row, SCARCE_BYTES);
             println!("{} {footprint:?} {error:?}", row.text);
@@ -139,13 +149,15 @@ fn short_requests_end_when_they_lack_memory() {
         let faults: Option<Vec<String>> = (0..ATTEMPTS).map(|_| fault()).collect();
         report.extend(faults.map(|faults| format!("{}: {}\n", faults[0], row.text)));
     }
-    assert!(report.is_empty(), "\n{report}");
+    report
 }
 
 #[test]
 fn every_command_has_a_row() {
-    let covered: BTreeSet<String> = Row::all().flat_map(Row::names).collect();
-    let mut missing = World::new().command_names();
+    let sections = Section::all();
+    let rows = sections.iter().flat_map(|section| section.rows.iter().copied());
+    let covered: BTreeSet<String> = rows.flat_map(Row::names).collect();
+    let mut missing = World::of(&sections[0]).command_names();
     missing.retain(|name| !covered.contains(name));
     assert!(missing.is_empty(), "rows.txt lacks {missing:?}");
 }

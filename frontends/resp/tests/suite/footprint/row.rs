@@ -4,9 +4,31 @@ use std::collections::BTreeSet;
 
 use ferrokit_testing::effort;
 
-const NOTES: &[&str] =
-    &["keeps", "late", "refused", "small", "unmeasured", "unpaced", "unreserved"];
+const NOTES: &[&str] = &["keeps", "late", "misused", "pushes", "refused", "unpaced", "unreserved"];
+const SERVER: &str = "server: ";
 const THOROUGH: &str = ":thorough";
+
+/// A server, and the rows that run on it.
+pub(super) struct Section {
+    pub(super) options: &'static str,
+    pub(super) preparation: &'static str,
+    pub(super) rows: Vec<Row>,
+}
+
+impl Section {
+    pub(super) fn all() -> Vec<Self> {
+        let mut sections: Vec<Self> = Vec::new();
+        for line in lines().filter(|line| !line.contains(" := ")) {
+            if let Some(server) = line.strip_prefix(SERVER) {
+                let (options, preparation) = server.split_once(" => ").unwrap_or((server, ""));
+                sections.push(Self { options, preparation, rows: Vec::new() });
+            } else {
+                sections.last_mut().unwrap().rows.push(Row::of(line));
+            }
+        }
+        sections
+    }
+}
 
 #[derive(Clone, Copy)]
 pub(super) struct Row {
@@ -18,10 +40,6 @@ pub(super) struct Row {
 }
 
 impl Row {
-    pub(super) fn all() -> impl Iterator<Item = Self> {
-        lines().filter(|line| !line.contains(" := ")).map(Self::of)
-    }
-
     pub(super) fn of(line: &'static str) -> Self {
         let (text, notes) = line.split_once(" | ").unwrap_or((line, ""));
         let is_known = |note: &str| NOTES.contains(&note.trim_end_matches(THOROUGH));
@@ -39,13 +57,11 @@ impl Row {
         self.notes.split(' ').any(|word| word.strip_suffix(effort("", THOROUGH)) == Some(note))
     }
 
-    pub(super) fn is_measured(self) -> bool {
-        !self.has_note("small") && !self.has_note("unmeasured")
-    }
-
     /// Whether its requests are too short to need a reservation by themselves.
     pub(super) fn is_short(self) -> bool {
-        !self.requests.contains('!') && expand(self.requests).len() < 16 << 10
+        !self.has_note("misused")
+            && !self.requests.contains('!')
+            && expand(self.requests).len() < 16 << 10
     }
 
     /// Returns the keys that it names, each with the requests that make it.

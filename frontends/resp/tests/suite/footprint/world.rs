@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use super::Footprint;
 use super::connection::{Connection, Requests};
-use super::row::{Row, expand};
-use crate::support::{ChildServer, until};
+use super::row::{Row, Section, expand};
+use crate::support::{ChildServer, Directory, until};
 
-/// This engine keeps its data in maps of its own, which the allocator does not count. The figures of
-/// turns need the latency monitor.
-const OPTIONS: &str =
-    "--workers 1 --engine hybridlog:?memory=4GiB --latency-monitor-threshold 100000";
+/// The figures of turns need the latency monitor.
+const OPTIONS: &str = "--workers 1 --latency-monitor-threshold 100000 --dir {dir}";
+/// What a misused command gets.
+const SENSELESS_ARGUMENTS: &[&str] = &[" `long:a`", " `long:a` `long:a`", "`many: a#`"];
 /// The database that has each key as it was made.
 const ORIGINALS: usize = 9;
 /// A limit that no row reaches.
@@ -22,6 +22,9 @@ const GROWING_GUEST: &[u8] =
 
 pub(super) struct World {
     server: ChildServer,
+    /// It is started when a row names its port.
+    peer: Option<ChildServer>,
+    _directory: Directory,
     client: Connection,
     originals: BTreeSet<&'static str>,
     /// The keys that are as their originals.
@@ -29,10 +32,22 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new() -> Self {
-        let server = ChildServer::start(&Vec::from_iter(OPTIONS.split(' ')));
-        let client = Connection::to(server.port);
-        Self { server, client, originals: BTreeSet::new(), restored: BTreeSet::new() }
+    pub(super) fn of(section: &Section) -> Self {
+        let directory = Directory::new();
+        std::fs::create_dir_all(directory.path()).unwrap();
+        let options = format!("{OPTIONS} {}", section.options).replace("{dir}", &directory.path());
+        let server = ChildServer::start(&Vec::from_iter(options.split(' ')));
+        let mut world = Self {
+            client: Connection::to(server.port),
+            server,
+            peer: None,
+            _directory: directory,
+            originals: BTreeSet::new(),
+            restored: BTreeSet::new(),
+        };
+        let preparation = world.requests_of(section.preparation);
+        until("the server is prepared", || world.client.run(&preparation).is_ok());
+        world
     }
 
     pub(super) fn command_names(&self) -> BTreeSet<String> {
@@ -61,7 +76,14 @@ impl World {
         self.ask(&format!("CONFIG SET request-max-memory {limit_bytes}"));
         let before = self.info();
         self.ask("CONFIG RESETSTAT");
-        let error = connection.run(&requests).err();
+        let mut error = None;
+        if row.has_note("misused") {
+            self.misuse(row);
+        } else if row.has_note("pushes") {
+            connection.run_to_end(&requests);
+        } else {
+            error = connection.run(&requests).err();
+        }
         let after = self.info();
         self.ask(&format!("CONFIG SET request-max-memory {AMPLE_BYTES}"));
         if after.field("rdb_changes_since_last_save") != changes {
@@ -82,6 +104,17 @@ impl World {
         (footprint, error)
     }
 
+    fn misuse(&mut self, row: Row) {
+        for arguments in SENSELESS_ARGUMENTS.iter().map(|template| expand(template)) {
+            for command in row.requests.split(" ; ") {
+                let mut requests = Requests::default();
+                requests
+                    .push(&Vec::from_iter(command.split(' ').chain(arguments.split_whitespace())));
+                Connection::to(self.server.port).run_to_end(&requests);
+            }
+        }
+    }
+
     /// Has the keys of a row made again. Their tables then get other seeds, and so other pages.
     pub(super) fn forget_keys(&mut self, row: Row) {
         for (key, _) in row.keys().filter(|(key, _)| !key.ends_with('@')) {
@@ -91,10 +124,11 @@ impl World {
         }
     }
 
-    /// A name that ends with `@` is no key. Its requests run once, and choose their database.
+    /// A name that ends with `@` is no key. Its requests run once, and may choose their database.
     fn restore(&mut self, key: &'static str, requests: &str) {
         if self.originals.insert(key) {
-            self.ask(&format!("SELECT {ORIGINALS} ; {requests} ; SELECT 0"));
+            let database = if key.ends_with('@') { 0 } else { ORIGINALS };
+            self.ask(&format!("SELECT {database} ; {requests} ; SELECT 0"));
         }
         if !key.ends_with('@') && self.restored.insert(key) {
             self.ask(&format!("SELECT {ORIGINALS} ; COPY {key} {key} DB 0 REPLACE ; SELECT 0"));
@@ -123,6 +157,10 @@ impl World {
         match word {
             "" => None,
             "{wasm}" => Some(GROWING_GUEST.into()),
+            "{peer}" => {
+                let start = || ChildServer::start(&["--workers", "1", "--engine", "memory:"]);
+                Some(self.peer.get_or_insert_with(start).port.to_string().into())
+            }
             _ if word.starts_with('!') => Some(self.ask(&word[1..].replace(':', " "))),
             _ if word.contains('~') => Some(word.replace('~', " ").replace('¶', "\n").into()),
             _ => Some(word.into()),

@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ferrokit_work::{Purpose, Reservation, Stop};
+
 use super::channel::Channel;
 use super::{PubSub, reckoned_bytes};
 use crate::clients::client::{Client, ClientFlags};
@@ -20,17 +22,31 @@ impl Kind {
     const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::ShardChannel];
 }
 
+/// The tables grow by doubling.
+const RESERVED_PER_BYTE: usize = 2;
+
 /// A client's subscriptions. Dropping it removes them all.
 pub struct Subscriptions {
     table: Arc<PubSub>,
     client: Arc<Client>,
     by_kind: [HashMap<Arc<[u8]>, Arc<Channel>>; 3],
     bytes: usize,
+    memory: Reservation,
 }
 
 impl Subscriptions {
     pub fn new(table: Arc<PubSub>, client: Arc<Client>) -> Self {
-        Self { table, client, by_kind: Default::default(), bytes: 0 }
+        let memory = Reservation::default();
+        Self { table, client, by_kind: Default::default(), bytes: 0, memory }
+    }
+
+    /// Reserves the memory of further subscriptions.
+    pub(crate) fn reserve<'n>(
+        &mut self,
+        names: impl Iterator<Item = &'n [u8]>,
+    ) -> Result<(), Stop> {
+        let bytes = self.bytes + names.map(reckoned_bytes).sum::<usize>();
+        self.memory.try_cover(Purpose::Interests, RESERVED_PER_BYTE * bytes)
     }
 
     /// Subscribes. Returns false at the server's limit.
@@ -53,6 +69,7 @@ impl Subscriptions {
         if let Some(channel) = self.by_kind[kind as usize].remove(name) {
             self.table.unsubscribe(kind, &channel, &self.client);
             self.bytes -= reckoned_bytes(name);
+            self.memory.shrink_to(RESERVED_PER_BYTE * self.bytes);
             self.publish_counts();
         }
     }

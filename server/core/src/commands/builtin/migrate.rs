@@ -12,6 +12,7 @@ use ferrokit_protocol::Command;
 use ferrokit_redis::dump::{self, Dialect, DumpError};
 use ferrokit_redis::{Db, Refusal, Result};
 use ferrokit_redis_client::{Login, Requests, push_request};
+use ferrokit_work::{Purpose, Reservation};
 
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
@@ -56,6 +57,8 @@ const DEFAULT_PATIENCE: Duration = Duration::from_secs(1);
 /// Requests are sent once they are so many or so long. Their replies then fit into a socket's buffer.
 const SENT_KEYS_MAX: usize = 256;
 const SENT_BYTES_MAX: usize = 1 << 20;
+/// A value is read, and encoded.
+const COPIES_OF_DUMP: usize = 2;
 
 const CONNECTING: Refusal = Refusal::text("IOERR error or timeout connecting to the client");
 const WRITING: Refusal = Refusal::text("IOERR error or timeout writing to target instance");
@@ -196,11 +199,14 @@ impl<'a> Transfer<'_, 'a> {
         while keys.peek().is_some() {
             let mut requests = Vec::new();
             let mut sent = Vec::new();
+            let mut memory = Reservation::default();
             while sent.len() < SENT_KEYS_MAX
                 && requests.len() < SENT_BYTES_MAX
                 && let Some(key) = keys.next()
             {
-                if let Some(version) = self.push_restore(&mut requests, key, dialect).await? {
+                if let Some(version) =
+                    self.push_restore(&mut requests, &mut memory, key, dialect).await?
+                {
                     sent.push((key, dialect == Dialect::Redis && version != dump::VERSION));
                 }
             }
@@ -228,11 +234,16 @@ impl<'a> Transfer<'_, 'a> {
     async fn push_restore(
         &mut self,
         requests: &mut Vec<u8>,
+        memory: &mut Reservation,
         key: &[u8],
         dialect: Dialect,
     ) -> Result<Option<u16>> {
-        let Some(payload) = self.db.dump_for(key, dialect).await? else { return Ok(None) };
         let Some(info) = self.db.key_info(key).await? else { return Ok(None) };
+        // MIGRATE cannot be stopped, so the dump would overdraw. It must find its room beforehand.
+        let request_bytes = requests.len() + info.value_bytes;
+        memory.try_cover(Purpose::Values, request_bytes + COPIES_OF_DUMP * info.value_bytes)?;
+        memory.shrink_to(request_bytes);
+        let Some(payload) = self.db.dump_for(key, dialect).await? else { return Ok(None) };
         let now = self.db.now();
         let millis = info.expire_at.map_or(0, |at| at.0.saturating_sub(now.0).max(1)).to_string();
         let mut words = vec![b"RESTORE", key, millis.as_bytes(), &payload];

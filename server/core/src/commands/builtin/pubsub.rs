@@ -163,13 +163,17 @@ fn subscribe(cx: &mut Context<'_>, kind: Kind) -> Outcome {
     if kind == Kind::ShardChannel && cx.origin.is_in_transaction() {
         return Err(Refusal::text("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
     }
-    cx.session.has_pushed = true;
     cx.session.modes.insert(Modes::SUBSCRIBED);
     let session = &mut *cx.session;
     let subscriptions = session.subscriptions.get_or_insert_with(|| {
         let table = Arc::clone(&cx.services.clients.pubsub);
         Box::new(Subscriptions::new(table, Arc::clone(&session.client)))
     });
+    if let Err(stop) = subscriptions.reserve(cx.args.from(1)) {
+        forget_if_empty(cx);
+        return Err(stop.into());
+    }
+    session.has_pushed = true;
     for name in cx.args.from(1) {
         if !subscriptions.subscribe(kind, name) {
             cx.services.statistics.workers[session.worker].errors.add(1);

@@ -90,6 +90,11 @@ pub trait Feature: Send + Sync {
     /// Called for each section that INFO shows, after the core has written its own fields.
     async fn info(&self, cx: &Context<'_>, section: &str, out: &mut Text) {}
 
+    /// Its name among the holders of memory, and the bytes that it keeps beside those of requests.
+    fn held_memory(&self) -> Option<(&'static str, u64)> {
+        None
+    }
+
     /// Adds to `/metrics`.
     async fn metrics(&self, server: &Arc<Services>, out: &mut String) {}
 

@@ -62,6 +62,12 @@ impl Settings {
         Ok(())
     }
 
+    /// The budget, unless requests have a limit that was given.
+    pub(crate) fn budget_of_requests(&self) -> Option<u64> {
+        let row = super::row(b"request-max-memory")?;
+        self.budget_bytes().filter(|_| self.replaced_value(row).is_some())
+    }
+
     /// The URL of the engine, with its share of the budget.
     ///
     /// # Errors

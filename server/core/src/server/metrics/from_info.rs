@@ -7,7 +7,8 @@ use ferrokit_service::metrics::head;
 
 use self::Reading::{Is, Number};
 use crate::commands::InfoFields;
-use crate::statistics::figures::{Figure, Figures};
+use crate::commands::builtin::info::HOLDER_PREFIX;
+use crate::statistics::figures::{Figure, Figures, series};
 
 /// The sections that have the fields below.
 pub(super) const SECTIONS: &[&str] =
@@ -34,6 +35,7 @@ const ROWS: &[Row] = &[
     ("maxmemory_refuses_writes", "maxmemory_policy", Is("noeviction"), "Whether nothing is evicted at the limit"),
     ("request_memory_bytes", "mem_requests", Number, "Memory that the requests of all clients have reserved"),
     ("request_memory_max_bytes", "mem_requests_max", Number, "Their limit, or 0"),
+    ("request_memory_usable_bytes", "mem_requests_usable", Number, "That limit, or less while the process is short of memory"),
     ("request_memory_refusals_total", "mem_requests_refusals", Number, "Times that a request was refused memory"),
     ("cpu_user_seconds_total", "used_cpu_user", Number, "Processor time in the program"),
     ("cpu_system_seconds_total", "used_cpu_sys", Number, "Processor time in the kernel"),
@@ -91,7 +93,21 @@ pub(super) fn write(out: &mut String, info: &InfoFields) {
             let _ = writeln!(out, "ferrokit_{name} {value}");
         }
     }
+    write_holders(out, info);
     write_replicas(out, info);
+}
+
+fn write_holders(out: &mut String, info: &InfoFields) {
+    let holders =
+        info.iter().filter_map(|(name, bytes)| Some((name.strip_prefix(HOLDER_PREFIX)?, bytes)));
+    series(
+        out,
+        "memory_held_bytes",
+        "gauge",
+        "Resident memory, by who holds it",
+        "holder",
+        holders,
+    );
 }
 
 /// A line `slaveN` of INFO.

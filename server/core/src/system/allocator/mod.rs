@@ -46,8 +46,9 @@ fn choose(wanted: u8) -> u8 {
     chosen.err().unwrap_or(wanted)
 }
 
+/// Whether the program has [asked](use_mimalloc) for it.
 #[inline]
-fn is_mimalloc() -> bool {
+pub(super) fn is_mimalloc() -> bool {
     match CHOICE.load(Ordering::Relaxed) {
         UNDECIDED => choose(SYSTEM) == MIMALLOC,
         chosen => chosen == MIMALLOC,
@@ -142,6 +143,14 @@ pub(crate) fn committed_bytes() -> u64 {
 pub(crate) fn release_idle_pages() {
     if is_mimalloc() {
         mimalloc::collect(false);
+    }
+}
+
+/// Gives back the pages that the threads have handed in. Unlike [`purge`], it looks at no page in use.
+pub(super) fn release_free_pages() {
+    if is_mimalloc() {
+        // SAFETY: the function has no arguments, may run on any thread, and touches only free memory.
+        unsafe { mimalloc::sys::mi_arenas_purge() };
     }
 }
 

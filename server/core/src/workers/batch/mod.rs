@@ -358,7 +358,7 @@ impl<'b> Batch<'b> {
         }
         self.desk.services.clients.tracking.flush();
         let reply = &mut self.workspace.reply;
-        if self.session.client.has_pushes() {
+        if self.session.client.has_pushes() && self.session.streamed_bytes() == 0 {
             // After the reply to the command that may have caused them.
             self.session.client.take_pushes(reply);
             self.has_pushes = true;

@@ -2,6 +2,7 @@
 //! its tenant's share of the worker.
 
 use std::future::poll_fn;
+use std::mem::take;
 use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use crate::statistics::thread_time;
 use crate::tenants::usage::Work;
 use crate::workers::Worker;
 use crate::workers::desk::Desk;
-use crate::workers::fair_share::Slice;
+use crate::workers::fair_share::{Slice, TURN_TIME};
 
 #[expect(clippy::manual_async_fn, reason = "every connection would hold the arguments twice")]
 #[inline]
@@ -62,6 +63,7 @@ async fn run_rest(
     desk: &Desk,
 ) -> BatchEnd {
     let slice = &worker.fair_share.slice;
+    let mut turn_time = Duration::ZERO;
     loop {
         let now = desk.services.monotonic();
         let time = now.saturating_sub(slice.get().began);
@@ -70,7 +72,13 @@ async fn run_rest(
             tenant.usage.add(&Work { commands: 0, request_bytes: 0, reply_bytes: 0, time }, false);
         }
         woken().await;
-        worker.fair_share.wait_after_slice(&desk.share, time, now).await;
+        // After less than a turn it goes on at once, since it may hold keys.
+        turn_time += time;
+        if turn_time >= TURN_TIME {
+            worker.fair_share.wait_after_turn(&desk.share, take(&mut turn_time), now).await;
+            // The replies of this round would otherwise wait for another long slice.
+            worker.outgoing.flush(worker.stats());
+        }
         slice.set(Slice { began: desk.services.monotonic(), follows_wait: true });
         if let Poll::Ready(end) = run_one(batch.as_mut(), desk).await {
             return end;

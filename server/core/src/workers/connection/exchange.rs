@@ -48,6 +48,10 @@ pub(crate) enum Purpose {
     Relieve,
     /// Send all replies.
     Drain,
+    /// Send all of a reply that is yet to go on. Pushes wait for its end.
+    Stream,
+    /// The same, until the socket is full and further requests have arrived.
+    StreamUntilInput,
     /// Keep sending while a request is delayed.
     Hold,
     /// Keep sending and reading while a command waits. Unread requests would hide the end of the
@@ -69,7 +73,8 @@ pub(crate) struct Exchange<'x> {
 
 impl Exchange<'_> {
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Exchanged> {
-        if self.client.has_pushes() {
+        let is_streaming = matches!(self.purpose, Purpose::Stream | Purpose::StreamUntilInput);
+        if self.client.has_pushes() && !is_streaming {
             self.client.take_pushes(&mut self.workspace.reply);
             // Many subscribers can all have found the same room for a message.
             let lacks_memory = self.workspace.reply.unsent().len() > FREE_BYTES
@@ -84,13 +89,19 @@ impl Exchange<'_> {
         }
         let unsent = self.workspace.reply.unsent().len();
         match self.purpose {
-            Purpose::Drain if unsent == 0 => return Poll::Ready(Exchanged::Sent),
+            Purpose::Drain | Purpose::Stream | Purpose::StreamUntilInput if unsent == 0 => {
+                return Poll::Ready(Exchanged::Sent);
+            }
+            Purpose::StreamUntilInput if !self.workspace.input.unread().is_empty() => {
+                return Poll::Ready(Exchanged::Input(0));
+            }
+            Purpose::StreamUntilInput => self.workspace.input.make_room(0),
             Purpose::Relieve if self.may_go_on(unsent) => return Poll::Ready(Exchanged::Sent),
             Purpose::Hold | Purpose::Watch if ending == Ending::Finish => {
                 return Poll::Ready(Exchanged::Ended);
             }
             Purpose::Hold | Purpose::Watch => return self.poll_end(cx),
-            Purpose::Drain | Purpose::Relieve => return Poll::Pending,
+            Purpose::Drain | Purpose::Stream | Purpose::Relieve => return Poll::Pending,
             Purpose::Read if ending == Ending::Finish => return Poll::Ready(Exchanged::Ended),
             Purpose::Read if !self.may_go_on(unsent) => return Poll::Pending,
             Purpose::Read => {}

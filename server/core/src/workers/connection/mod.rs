@@ -21,6 +21,7 @@ mod exchange;
 mod long_requests;
 mod module_waits;
 mod state;
+mod streams;
 mod tenancy;
 mod waits;
 
@@ -112,6 +113,7 @@ pub(crate) fn spawn(
     mut state: Box<ConnectionState>,
 ) {
     state.session.worker = worker.index;
+    state.session.takes_streams = true;
     let desk = worker.desks.of(&state.services);
     let mut connection = Connection {
         socket: Rc::new(Socket::new(transport, Arc::clone(&state.session.client))),
@@ -449,8 +451,9 @@ impl Connection {
         if !is_login {
             worker.fair_share.tenants.charge(&desk.share, time, session.meter.seen());
         }
+        let streamed_bytes = session.streamed_bytes();
         if let Some(membership) = &mut session.membership {
-            let reply_bytes = workspace.reply.mark().saturating_sub(mark) as u64;
+            let reply_bytes = (workspace.reply.mark().saturating_sub(mark) + streamed_bytes) as u64;
             let work = Work { commands, request_bytes: offset as u64, reply_bytes, time };
             membership.charge(worker.index, &work, &tally, session.meter.seen());
         }
@@ -472,6 +475,7 @@ impl Connection {
         if let Err(error) = worker.services.persistence.committed(tally.ticket).await {
             // No reply may be shown: each request gets the failure instead.
             workspace.reply.rewind(mark);
+            self.state.session.blocked.take_if(|blocked| blocked.string.is_some());
             worker.services.persistence.note_engine_error(&error);
             let text = engine_error_text(&error);
             desk.stats().count_errors(&text, replies as u64);

@@ -57,6 +57,11 @@ impl Connection {
         if let Some(errand) = blocked.errand {
             return Box::pin(self.forward(errand, blocked.is_answered)).await;
         }
+        match blocked.string.take() {
+            Some(string) if blocked.is_answered => return Box::pin(self.stream(string)).await,
+            Some(_) => return Exchanged::Sent,
+            None => {}
+        }
         let services = Arc::clone(&self.desk.services);
         let client = Arc::clone(&self.state.session.client);
         let waiting = Waiting::begin(&client, &blocked);

@@ -109,7 +109,8 @@ impl<'r> Runner<'r> {
             reply: &mut self.reply,
             scratch: &mut self.scratch,
         };
-        caller.execute(services.registry.find(ours), ours, Sharing::None).await;
+        let running = caller.execute(services.registry.find(ours), ours, Sharing::None);
+        services.store().urgently(running).await;
         metering::end_batch(services, &mut self.session);
         services.clients.tracking.flush();
         let stats = services.statistics.of_applier();

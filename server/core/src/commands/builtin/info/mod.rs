@@ -3,6 +3,7 @@
 
 mod engine;
 pub(super) mod fields;
+mod holders;
 mod process;
 mod statistics;
 mod tenant;
@@ -12,6 +13,7 @@ use std::fmt::{Display, Write};
 use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::{Categories, Flags, Outcome};
 
+pub(crate) use self::holders::HOLDER_PREFIX;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::statistics::counters::{Counter, WorkerStats};

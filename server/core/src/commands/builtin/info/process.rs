@@ -120,6 +120,9 @@ pub(super) fn memory(cx: &Context<'_>, out: &mut Text) {
     out.field("mem_aof_buffer", 0);
     out.field("mem_resident_pages", cx.services.store().resident_bytes());
     requests(cx, out);
+    if cx.services.tenancy.is_none() {
+        super::holders::write(cx.services, memory, out);
+    }
     out.field("mem_allocator", allocator::name());
     // Databases are emptied in constant time, and keys are freed where they are removed.
     out.field("active_defrag_running", 0);
@@ -136,6 +139,7 @@ fn requests(cx: &Context<'_>, out: &mut Text) {
     }
     out.field("mem_requests_peak", pool.peak());
     out.field("mem_requests_max", pool.limit().unwrap_or(0));
+    out.field("mem_requests_usable", pool.usable().unwrap_or(0));
     out.field("mem_requests_refusals", pool.refusals());
     out.field("mem_own_requests", cx.services.memory.reserved());
     out.field("mem_own_requests_refusals", cx.services.memory.refusals());

@@ -267,6 +267,10 @@ impl Host for Attempt<'_, '_, '_> {
         let checked = self.watchdog.check().await.and(self.maintain_transaction().await);
         checked.inspect_err(|stop| self.stop = Some(*stop))
     }
+
+    fn was_pause_late(&self) -> bool {
+        self.watchdog.was_check_late()
+    }
 }
 
 /// `None` if the request is too large.

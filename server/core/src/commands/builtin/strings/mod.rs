@@ -3,13 +3,14 @@
 mod conditional;
 mod options;
 mod put_runs;
+mod streamed;
 
 use ferrokit_engine::Entry;
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_protocol::{Command, OrderedReplies, Reply};
 use ferrokit_redis::compared::Comparison;
-use ferrokit_redis::strings::{Condition, Expiry, SetOptions, StringEntry};
+use ferrokit_redis::strings::{Condition, Expiry, STREAMED_BYTES_MIN, SetOptions, StringEntry};
 use ferrokit_redis::{Db, ManyVisitor, Refusal};
 
 use self::options::{ExpiryOption, merge};
@@ -212,8 +213,10 @@ async fn get(cx: &mut Context<'_>) -> Outcome {
     if cx.calls() > 1 {
         return Box::pin(get_run(cx)).await;
     }
-    if !cx.db.get(cx.args.at(1), |value| cx.reply.bulk(value)).await? {
-        cx.reply.null();
+    match cx.db.get_short(cx.args.at(1), |value| cx.reply.bulk(value)).await? {
+        Some(true) => {}
+        Some(false) => cx.reply.null(),
+        None => return Box::pin(streamed::get(cx)).await,
     }
     Ok(())
 }
@@ -223,7 +226,11 @@ async fn get_run(cx: &mut Context<'_>) -> Outcome {
     keys.extend(cx.args.from(1));
     let mark = cx.reply.mark();
     let mut strings = Strings::new(cx.reply, cx.scratch, OtherTypes::Refused);
-    if cx.db.read_each(&keys, &mut strings).await.is_ok() {
+    let read = cx.db.read_each(&keys, &mut strings).await;
+    if strings.has_left_out_long {
+        cx.reply.recover(mark);
+        cx.scratch.is_run_declined = true;
+    } else if read.is_ok() {
         strings.finish(&mut cx.db, &keys);
     } else {
         strings.restart();
@@ -264,11 +271,13 @@ enum OtherTypes {
 struct Strings<'r> {
     replies: OrderedReplies<'r>,
     other_types: OtherTypes,
+    has_left_out_long: bool,
 }
 
 impl<'r> Strings<'r> {
     fn new(reply: &'r mut Reply, scratch: &'r mut Scratch, other_types: OtherTypes) -> Self {
-        Self { replies: OrderedReplies::new(reply, &mut scratch.segments), other_types }
+        let replies = OrderedReplies::new(reply, &mut scratch.segments);
+        Self { replies, other_types, has_left_out_long: false }
     }
 
     fn finish(self, db: &mut Db<'_>, keys: &[&[u8]]) {
@@ -283,6 +292,12 @@ impl<'r> Strings<'r> {
 impl ManyVisitor for Strings<'_> {
     fn restart(&mut self) {
         self.replies.restart();
+    }
+
+    /// The GETs of a run must then run one by one, so that each can be streamed.
+    fn takes_long_string(&mut self) -> bool {
+        self.has_left_out_long = self.other_types == OtherTypes::Refused;
+        !self.has_left_out_long
     }
 
     #[inline]
@@ -450,6 +465,14 @@ async fn str_len(cx: &mut Context<'_>) -> Outcome {
 async fn get_range(cx: &mut Context<'_>) -> Outcome {
     let start = cx.args.integer(2)?;
     let end = cx.args.integer(3)?;
+    let may_be_long = match (start < 0, end < 0) {
+        (false, true) => true,
+        (true, false) => start.unsigned_abs() >= STREAMED_BYTES_MIN as u64,
+        _ => end - start >= STREAMED_BYTES_MIN as i64 - 1,
+    };
+    if may_be_long && Box::pin(streamed::try_begin(cx, start, end)).await? {
+        return Ok(());
+    }
     let visit = |bytes: &[u8]| cx.reply.bulk(bytes);
     cx.db.get_range(cx.args.at(1), start, end, visit).await
 }
