@@ -121,13 +121,6 @@ pub struct Session {
 }
 
 impl Session {
-    /// The bytes that the connection is yet to add to the last reply.
-    #[inline]
-    pub(crate) fn streamed_bytes(&self) -> usize {
-        let string = self.blocked.as_ref().and_then(|blocked| blocked.string.as_ref());
-        string.map_or(0, |string| string.remaining() + "\r\n".len())
-    }
-
     pub fn new(services: &Services, client: Arc<Client>, worker: usize) -> Self {
         let user = services.access.users.default_user();
         Self {
@@ -269,6 +262,13 @@ impl Session {
     #[inline]
     pub(super) fn queues(&self, entry: &CommandEntry) -> bool {
         self.queue().is_some() && !entry.treatment.contains(Treatment::NOT_QUEUED)
+    }
+
+    /// The bytes that the connection is yet to add to the last reply.
+    #[inline]
+    pub(crate) fn streamed_bytes(&self) -> usize {
+        let string = self.blocked.as_ref().and_then(|blocked| blocked.string.as_ref());
+        string.map_or(0, |string| string.remaining() + "\r\n".len())
     }
 
     /// Ends the watches on other servers.
