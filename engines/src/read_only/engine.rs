@@ -159,6 +159,10 @@ impl KvEngine for ReadOnly {
         self.if_open("keyspace_len", || self.own.engine.keyspace_len(keyspace))
     }
 
+    fn reads_parts_alone(&self) -> bool {
+        self.own.engine.reads_parts_alone()
+    }
+
     fn capabilities(&self) -> &Capabilities {
         &self.own.capabilities
     }

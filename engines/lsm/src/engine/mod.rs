@@ -372,6 +372,11 @@ impl KvEngine for LsmEngine {
         keyspace_len::keyspace_len(&self.tree, keyspace)
     }
 
+    fn reads_parts_alone(&self) -> bool {
+        // A value in a file is one block, which is decoded whole.
+        false
+    }
+
     fn capabilities(&self) -> &Capabilities {
         &self.tree.capabilities
     }

@@ -247,6 +247,10 @@ impl KvEngine for Meter {
         self.count(1).keyspace_len(keyspace)
     }
 
+    fn reads_parts_alone(&self) -> bool {
+        self.inner.reads_parts_alone()
+    }
+
     fn capabilities(&self) -> &Capabilities {
         self.inner.capabilities()
     }
