@@ -40,8 +40,8 @@ pub struct Scripts {
 impl Scripts {
     /// The memory of the texts and of the idle interpreters. Running ones have reservations.
     pub(crate) fn kept_bytes(&self) -> u64 {
-        let texts = self.cache.size().1 as u64 + self.libraries.load().bytes() as u64;
-        texts + self.pool.bytes() + self.pool.sandbox_bytes() as u64
+        let texts = self.cache.size().1 + self.libraries.load().bytes() as u64;
+        texts + self.pool.bytes() + self.pool.sandbox_bytes()
     }
 
     pub fn new(workers: usize) -> Self {
