@@ -34,6 +34,7 @@ pub(super) struct World {
 impl World {
     pub(super) fn of(section: &Section) -> Self {
         let directory = Directory::new();
+        #[expect(clippy::disallowed_methods, reason = "the directory of another process")]
         std::fs::create_dir_all(directory.path()).unwrap();
         let options = format!("{OPTIONS} {}", section.options).replace("{dir}", &directory.path());
         let server = ChildServer::start(&Vec::from_iter(options.split(' ')));
