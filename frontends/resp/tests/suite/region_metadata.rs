@@ -45,6 +45,8 @@ fn tombstones_evict_no_key_and_refuse_only_what_adds_to_shared_keys() {
         });
         near.send(&request(&["INCR", "shared:counter"]));
         expect_error(&mut near, "OOM the metadata of shared keys");
+        let bytes = |name| info_field(&mut servers[0].client(), name).parse::<u64>().unwrap();
+        until("it is no data", || 2 * bytes("used_memory") < bytes("region_shadow_bytes"));
         near.check("INCR local", ":2\r\n");
         assert_eq!(info_field(&mut near, "evicted_keys"), "0", "{engine}");
         near.check("HDEL shared:hash a", ":1\r\n");
