@@ -134,8 +134,8 @@ impl Pool {
         self.shortage.store(all - usable, Relaxed);
     }
 
-    /// Comes before each decision. `bytes` is what would be granted by the last reading, so those who
-    /// wait for room cause no reading of their own.
+    /// Comes before each decision. `bytes` is what would be granted by the last reading, so a
+    /// request that waits for room causes no reading.
     pub(crate) fn renew_reading(&self, bytes: usize) {
         let moved = self.moved_since_reading.fetch_add(bytes, Relaxed).saturating_add(bytes);
         if self.limit().is_some_and(|all| moved >= all / PARTS_PER_READING) {
@@ -145,7 +145,7 @@ impl Pool {
 
     /// The limit, or less while the process is short of memory.
     ///
-    /// No one knows which of the reserved bytes are in use yet. So all of them must fit into what the
+    /// The pool cannot tell which reserved bytes are in use yet. So all of them must fit into what the
     /// process has left.
     pub fn usable(&self) -> Option<usize> {
         self.limit().map(|all| all.saturating_sub(self.shortage.load(Relaxed)))
@@ -252,7 +252,7 @@ impl Share {
         let of_others = self.of_others();
         let [limit, short] =
             [all, usable].map(|it| part_for(self.part_of(it, of_others), of_client));
-        // What is reserved may already exceed the usable limit. The small must not pay for that.
+        // What is reserved may already exceed the usable limit. Small clients must not pay for that.
         if self.is_alone() && of_client <= SMALL_BYTES {
             return limit;
         }

@@ -1,4 +1,4 @@
-//! INFO says who holds the memory of the process, and requests get only what that has left.
+//! INFO divides the memory of the process among its holders, and requests get only what is left.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 

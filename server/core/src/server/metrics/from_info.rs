@@ -104,7 +104,7 @@ fn write_holders(out: &mut String, info: &InfoFields) {
         out,
         "memory_held_bytes",
         "gauge",
-        "Resident memory, by who holds it",
+        "Resident memory of each of its holders",
         "holder",
         holders,
     );

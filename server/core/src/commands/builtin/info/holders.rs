@@ -1,4 +1,4 @@
-//! INFO about who holds the memory of the process.
+//! INFO about the holders of memory: the engine, requests, clients, modules and the allocator.
 //!
 //! Each holder reports its own count. So memory that has no holder here shows as a gap between their
 //! sum and `used_memory_rss`.
@@ -36,7 +36,7 @@ fn holders(server: &Services, process: ProcessMemory) -> BTreeMap<&'static str, 
     let named: u64 = holders.values().sum();
     let AllocatorUsage { allocated, active, .. } = AllocatorUsage::of(process);
     let mapped = mapped_by_engine(server);
-    // An engine without maps of its own has all that no one else has, as the data does in Redis.
+    // An engine without maps of its own gets what no other holder has, as the data does in Redis.
     holders.insert("engine", mapped.unwrap_or(allocated.saturating_sub(named)));
     // Pages that the allocator has never touched take no memory. Neither does what a request has
     // reserved but not taken, and it will come out of the free blocks.
