@@ -189,7 +189,7 @@ impl HybridLogEngine {
         let Some(journal) = self.store.journal() else {
             return Op::ok(Written { existed, sequence: None, ticket: CommitTicket::NONE });
         };
-        if journal.makes_checkpoint_due(ticket)
+        if journal.makes_upkeep_due(ticket)
             && let Some(tiers) = &self.store.tiers
         {
             tiers.job.wake();

@@ -21,6 +21,9 @@ use self::format::{Encoder, Head};
 use crate::primitive::{AtomicU64, Ordering};
 use crate::store::operations::scratch::Scratch;
 
+/// A value of this length goes from a batch straight to the log.
+const UNCOPIED_BYTES_MIN: usize = 64 << 10;
+
 /// Returns the maximum overhead of a record with `changes` changes, beyond keys and values, in any
 /// format.
 pub(crate) const fn overhead_bytes(changes: usize) -> usize {
@@ -131,6 +134,8 @@ pub(crate) struct Journal {
     core: DurableCore,
     /// When the log is beyond this position, a checkpoint is due.
     checkpoint_due: AtomicU64,
+    /// When it is beyond this one, the reserve of space may have become too small.
+    resize_due: AtomicU64,
     /// The current checkpoint covers the log before this position.
     covered: AtomicU64,
 }
@@ -139,7 +144,12 @@ impl Journal {
     /// Creates the journal on the log of `core`. The current checkpoint covers the log before
     /// `covered`.
     pub(crate) fn new(core: DurableCore, covered: LogPosition) -> Self {
-        Self { core, checkpoint_due: AtomicU64::new(u64::MAX), covered: AtomicU64::new(covered.0) }
+        Self {
+            core,
+            checkpoint_due: AtomicU64::new(u64::MAX),
+            resize_due: AtomicU64::new(u64::MAX),
+            covered: AtomicU64::new(covered.0),
+        }
     }
 
     /// Returns the core that all durable engines are built on.
@@ -158,10 +168,17 @@ impl Journal {
         self.core.log().end().0 >= self.checkpoint_due.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the record behind a ticket made a checkpoint due.
+    /// Asks for a turn of the upkeep job once the log has grown by so many bytes.
+    pub(crate) fn set_resize_due_after(&self, bytes: u64) {
+        self.resize_due.store(self.log().end().0.saturating_add(bytes), Ordering::Relaxed);
+    }
+
+    /// Returns whether the record behind a ticket made a checkpoint or a larger reserve due.
     #[inline]
-    pub(crate) fn makes_checkpoint_due(&self, ticket: CommitTicket) -> bool {
-        ticket.os.max(ticket.synced) >= self.checkpoint_due.load(Ordering::Relaxed)
+    pub(crate) fn makes_upkeep_due(&self, ticket: CommitTicket) -> bool {
+        let end = ticket.os.max(ticket.synced);
+        end >= self.checkpoint_due.load(Ordering::Relaxed)
+            || end >= self.resize_due.load(Ordering::Relaxed)
     }
 
     /// Notes that the current checkpoint covers the log up to `before`.
@@ -246,15 +263,24 @@ impl Journal {
         let mut record = Scratch::take();
         let mut encoder = Encoder::default();
         let mut head = Head::default();
+        let mut long_values = Vec::new();
         let mut changes = changes.peekable();
         while let Some(change) = changes.next() {
             frees_space &= change.frees_space();
             let (key, value) = encoder.encode(change, changes.peek().is_none(), &mut head);
             record.extend_from_slice(head.as_bytes());
             record.extend_from_slice(key);
-            record.extend_from_slice(value);
+            match value.len() {
+                ..UNCOPIED_BYTES_MIN => record.extend_from_slice(value),
+                _ => long_values.push((record.len(), value)),
+            }
         }
-        let ticket = self.append_record(&[&record], frees_space, logging)?;
+        let ticket = match long_values.is_empty() {
+            true => self.append_record(&[&record], frees_space, logging)?,
+            false => {
+                self.append_record(&interleaved(&record, &long_values), frees_space, logging)?
+            }
+        };
         if !matches!(self.log().is_committed(ticket), Ok(true)) {
             hashes.for_each(|hash| self.core.pending().note(hash, ticket));
         }
@@ -271,6 +297,19 @@ impl Journal {
     pub(crate) fn ticket_all(&self) -> CommitTicket {
         self.core.pending().ticket_all()
     }
+}
+
+/// Returns the parts of a record. Each long value comes with its offset among the other bytes.
+#[cold]
+fn interleaved<'a>(others: &'a [u8], long_values: &[(usize, &'a [u8])]) -> Vec<&'a [u8]> {
+    let mut parts = Vec::new();
+    let mut start = 0;
+    for &(offset, value) in long_values {
+        parts.extend([&others[start..offset], value]);
+        start = offset;
+    }
+    parts.push(&others[start..]);
+    parts
 }
 
 /// Returns the changes of the record at `at`, in order. `keys` is a buffer for their keys.

@@ -31,6 +31,8 @@ pub(super) const GARBAGE_PERCENT_WHEN_SHORT: u64 = 2;
 const MARGIN_PAGE_BYTES: u64 = 1 << 20;
 const MARGIN_PAGE_PARTS: u64 = 64;
 
+const RESIZED_AFTER_BYTES_MIN: u64 = 64 << 10;
+
 /// The unit in which file systems usually give out space.
 const BLOCK_BYTES: u64 = 4096;
 /// The index, the facts, `CURRENT`, and the next file of the log.
@@ -118,6 +120,10 @@ impl DeviceSpace {
     pub(super) fn resize_reserve(&mut self, disk: DiskStore<'_>) {
         let log = disk.journal.log();
         let needs = Needs::of(disk);
+        // The needs of a small store grow with its log. Writes in place open no page, so nothing
+        // else would wake the job before the device is full.
+        let uncovered = disk.journal.uncovered_bytes();
+        disk.journal.set_resize_due_after(uncovered.max(RESIZED_AFTER_BYTES_MIN));
         let reserve = log.reserve();
         let total = needs.total();
         let free_bytes = || reserve.free_bytes().unwrap_or(u64::MAX);
