@@ -1,6 +1,7 @@
 //! [`WriteBatch`]: writes that take effect together.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use crate::entry::{KeyspaceId, UnixMillis};
 use crate::error::Result;
@@ -50,9 +51,17 @@ impl<'a> BatchOp<'a> {
 struct Slot {
     keyspace: KeyspaceId,
     key: Range<usize>,
-    /// `None` deletes.
-    value: Option<Range<usize>>,
+    value: Value,
     expire_at: Option<UnixMillis>,
+}
+
+#[derive(Debug, Clone)]
+enum Value {
+    Deleted,
+    /// Its place in the buffer.
+    Copied(Range<usize>),
+    /// Its index among the shared ones.
+    Shared(usize),
 }
 
 /// Writes to any keys of any keyspaces that become visible together. After a crash, either all of
@@ -63,6 +72,7 @@ struct Slot {
 pub struct WriteBatch {
     data: Vec<u8>,
     slots: Vec<Slot>,
+    shared: Vec<Arc<Vec<u8>>>,
 }
 
 impl WriteBatch {
@@ -80,15 +90,29 @@ impl WriteBatch {
         expire_at: Option<UnixMillis>,
     ) -> &mut Self {
         let key = self.push(key);
-        let value = Some(self.push(value));
+        let value = Value::Copied(self.push(value));
         self.slots.push(Slot { keyspace, key, value, expire_at });
+        self
+    }
+
+    /// Adds a put whose value is not copied. That pays for a long one.
+    pub fn put_shared(
+        &mut self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        value: Arc<Vec<u8>>,
+        expire_at: Option<UnixMillis>,
+    ) -> &mut Self {
+        let key = self.push(key);
+        self.slots.push(Slot { keyspace, key, value: Value::Shared(self.shared.len()), expire_at });
+        self.shared.push(value);
         self
     }
 
     /// Adds a delete.
     pub fn delete(&mut self, keyspace: KeyspaceId, key: &[u8]) -> &mut Self {
         let key = self.push(key);
-        self.slots.push(Slot { keyspace, key, value: None, expire_at: None });
+        self.slots.push(Slot { keyspace, key, value: Value::Deleted, expire_at: None });
         self
     }
 
@@ -104,13 +128,14 @@ impl WriteBatch {
 
     /// Returns the total size of all keys and values in bytes.
     pub fn bytes(&self) -> usize {
-        self.data.len()
+        self.data.len() + self.shared.iter().map(|value| value.len()).sum::<usize>()
     }
 
     /// Removes all writes, and keeps the buffers.
     pub fn clear(&mut self) {
         self.data.clear();
         self.slots.clear();
+        self.shared.clear();
     }
 
     /// Returns the writes, in the order they were added.
@@ -118,15 +143,12 @@ impl WriteBatch {
         self.slots.iter().map(|slot| {
             let key = &self.data[slot.key.clone()];
             let keyspace = slot.keyspace;
-            match &slot.value {
-                Some(value) => BatchOp::Put {
-                    keyspace,
-                    key,
-                    value: &self.data[value.clone()],
-                    expire_at: slot.expire_at,
-                },
-                None => BatchOp::Delete { keyspace, key },
-            }
+            let value = match &slot.value {
+                Value::Deleted => return BatchOp::Delete { keyspace, key },
+                Value::Copied(place) => &self.data[place.clone()],
+                Value::Shared(index) => &self.shared[*index][..],
+            };
+            BatchOp::Put { keyspace, key, value, expire_at: slot.expire_at }
         })
     }
 
@@ -138,6 +160,7 @@ impl WriteBatch {
     ) -> Result<()> {
         self.data.clone_from(&source.data);
         self.slots.clone_from(&source.slots);
+        self.shared.clone_from(&source.shared);
         for slot in &mut self.slots {
             slot.keyspace = rename(slot.keyspace)?;
         }
@@ -179,5 +202,21 @@ mod tests {
         assert_eq!(batch.bytes(), 6);
         batch.clear();
         assert!(batch.is_empty());
+    }
+
+    #[test]
+    fn a_shared_value_is_counted_and_not_copied() {
+        let value = Arc::new(b"long".to_vec());
+        let mut batch = WriteBatch::new();
+        batch.put(KeyspaceId(1), b"a", b"v", None);
+        batch.put_shared(KeyspaceId(1), b"b", Arc::clone(&value), None);
+        let mut renamed = WriteBatch::new();
+        renamed.copy_renamed(&batch, |_| Ok(KeyspaceId(2))).unwrap();
+        let Some(BatchOp::Put { value: lent, .. }) = renamed.iter().last() else { panic!() };
+        assert!(std::ptr::eq(lent, &value[..]));
+        assert_eq!(renamed.bytes(), 7);
+        batch.clear();
+        renamed.clear();
+        assert_eq!(Arc::strong_count(&value), 1);
     }
 }

@@ -2,6 +2,7 @@
 //! transaction.
 
 use std::pin::pin;
+use std::sync::Arc;
 
 use ferrokit_engine::{
     Edit, EditBatch, Error, ErrorKind, KeyspaceId, Parts, UnixMillis, Update, WriteOptions,
@@ -346,6 +347,11 @@ impl Collection<'_> {
     ) -> Result<Option<Written>> {
         let store = self.db.store;
         let mut batch = std::mem::take(&mut self.draft.batch);
+        let long_pages = if self.keeps_pages() { self.draft.lend_long_pages() } else { Vec::new() };
+        for page in &long_pages {
+            let key = page.number.key(self.draft.header.id);
+            batch.writes.put_shared(PAGES, &key, Arc::clone(&page.bytes), None);
+        }
         self.for_each_page_write(|write| write.add_to_batch(store, &mut batch));
         if self.draft.head.change != Change::None {
             self.head_write().add_to_batch(store, &mut batch);
@@ -353,6 +359,7 @@ impl Collection<'_> {
         let written = store.commit_batch(&mut batch, record, options).await;
         batch.clear();
         self.draft.batch = batch;
+        long_pages.into_iter().for_each(|page| self.draft.take_back(page));
         match written {
             // The head has expired since it was read, and takes the command's changes with it.
             Err(error) if error.kind() == ErrorKind::NotFound && self.expire_at.is_some() => {

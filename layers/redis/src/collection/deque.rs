@@ -13,7 +13,7 @@ use super::Collection;
 use super::tree::{Capacity, NODE_BYTES_MAX, Tree, Visit};
 use crate::concurrency::Boxed;
 use crate::drafts::Place;
-use crate::layout::element::{Element, elements, len_of_first};
+use crate::layout::element::{Element, Encoded, elements, len_of_first};
 use crate::layout::header::{Header, Section};
 
 /// A buffer that has reached one of these is full.
@@ -148,13 +148,22 @@ impl Deque {
     }
 
     /// Adds an element. One with a key must go to the back, and have the highest key.
+    #[inline]
     pub(crate) fn push(
         collection: &mut Collection<'_>,
         end: End,
         element: Element<'_>,
     ) -> impl Future<Output = Result<()>> {
+        Self::push_encoded(collection, end, element.encode())
+    }
+
+    /// As [`push`](Self::push).
+    pub(crate) fn push_encoded(
+        collection: &mut Collection<'_>,
+        end: End,
+        encoded: Encoded,
+    ) -> impl Future<Output = Result<()>> {
         compiled_once(async move {
-            let encoded = element.encode();
             let buffer = *end.buffer().section(collection);
             let is_buffered =
                 encoded.len() <= SHORT_BYTES_MAX && MIDDLE.section(collection).shape > 0;

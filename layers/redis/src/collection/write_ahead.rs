@@ -12,7 +12,7 @@ use super::Collection;
 use crate::concurrency::Boxed;
 use crate::concurrency::pace::give_way;
 use crate::db::Db;
-use crate::drafts::{Buffer, Change};
+use crate::drafts::{Buffer, Change, UNCOPIED_BYTES_MIN};
 use crate::layout::keyspaces::{OWNERS, PAGES};
 use crate::store::Store;
 use crate::write_path::{WRITTEN_AHEAD_BYTES, Write};
@@ -97,7 +97,9 @@ impl<'c> Collection<'c> {
             let mut batch_bytes = 0;
             batch.writes.put(OWNERS, &id.to_be_bytes(), self.key, None);
             for (number, buffer) in self.draft.changed_pages() {
-                if batch_bytes >= WRITTEN_AHEAD_BYTES {
+                let is_long = buffer.bytes.len() >= UNCOPIED_BYTES_MIN;
+                // The order of the pages must stay, so that a crash leaves no gap.
+                if batch_bytes >= WRITTEN_AHEAD_BYTES || is_long {
                     store.commit(Write::EditBatch(&batch), &options).await?;
                     batch.clear();
                     batch_bytes = 0;
@@ -108,6 +110,11 @@ impl<'c> Collection<'c> {
                     Some(splices) => _ = batch.edit(PAGES, &key, splices, None),
                     None if buffer.change == Change::Removed => {
                         _ = batch.writes.delete(PAGES, &key)
+                    }
+                    None if is_long => {
+                        store
+                            .commit(Write::put(PAGES, &key, &buffer.bytes, None), &options)
+                            .await?;
                     }
                     None => _ = batch.writes.put(PAGES, &key, &buffer.bytes, None),
                 }

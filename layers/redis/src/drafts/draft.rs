@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
 use std::mem::take;
 use std::ops::{Deref, DerefMut, Range};
+use std::sync::Arc;
 
 use ferrokit_engine::{Edit, EditBatch, Splices};
 use ferrokit_work::{Purpose, Reservation};
@@ -34,6 +35,8 @@ const COMPARED_BYTES_MIN: usize = 128;
 const UNRESERVED_BYTES: usize = 256 << 10;
 /// A changed page is also in the commit's batch, and in the engine's log.
 const COPIES_OF_CHANGES: usize = 2;
+/// An element or a page of this length takes a way on which it is copied less often.
+pub(crate) const UNCOPIED_BYTES_MIN: usize = 64 << 10;
 
 thread_local! {
     static SPARE: Cell<Option<Box<Draft>>> = const { Cell::new(None) };
@@ -157,6 +160,12 @@ pub(crate) enum Place {
     Section(usize),
     /// In the page with this index.
     Page(usize),
+}
+
+/// The bytes of a new page, while a batch shares them.
+pub(crate) struct LentPage {
+    pub(crate) number: PageNumber,
+    pub(crate) bytes: Arc<Vec<u8>>,
 }
 
 /// The state of a collection between its opening and its commit.
@@ -437,6 +446,27 @@ impl Draft {
         self.resident = None;
         self.revision += 1;
         Box::new(contents)
+    }
+
+    /// Takes out the long pages that are written whole. They count as unchanged until they are
+    /// [back](Self::take_back).
+    #[inline]
+    pub(crate) fn lend_long_pages(&mut self) -> Vec<LentPage> {
+        if self.copied_bytes < UNCOPIED_BYTES_MIN {
+            return Vec::new();
+        }
+        let pages = self.numbers.iter().copied().zip(&mut self.buffers);
+        pages
+            .filter(|(_, it)| it.change == Change::Replaced && it.bytes.len() >= UNCOPIED_BYTES_MIN)
+            .map(|(number, page)| LentPage { number, bytes: Arc::new(take(page).bytes) })
+            .collect()
+    }
+
+    pub(crate) fn take_back(&mut self, LentPage { number, bytes }: LentPage) {
+        if let Some(index) = self.index_of(number) {
+            self.buffers[index].bytes = Arc::unwrap_or_clone(bytes);
+            self.buffers[index].change = Change::Replaced;
+        }
     }
 
     pub(crate) fn is_changed(&self) -> bool {

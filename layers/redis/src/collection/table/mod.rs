@@ -18,7 +18,7 @@ pub(crate) use self::buckets::page_of;
 pub(crate) use self::listing::LongValues;
 use self::outside::{Reference, resolve};
 use super::Collection;
-use crate::drafts::Place;
+use crate::drafts::{Place, UNCOPIED_BYTES_MIN};
 use crate::layout::element::{Element, element_at, elements, find_key};
 use crate::layout::header::{Encoding, Section};
 
@@ -94,6 +94,10 @@ impl Table {
         value: &[u8],
     ) -> impl Future<Output = Result<bool>> {
         compiled_once(async move {
+            if key.len() + value.len() >= UNCOPIED_BYTES_MIN && self.may_leave_head(collection) {
+                // On its way through the head, the element would be copied twice more.
+                self.balance(collection).await?;
+            }
             let (place, found) = self.find(collection, key).await?;
             let is_new = found.is_none();
             let end = collection.draft.bytes(place).len();
@@ -190,8 +194,13 @@ impl Table {
         if section.shape > 0 {
             return buckets::are_crowded(section) || buckets::are_sparse(section);
         }
-        collection.encoding() == Encoding::Large
-            && (section.len > HEAD_BYTES_MAX || section.count > HEAD_ELEMENTS_MAX)
+        (section.len > HEAD_BYTES_MAX || section.count > HEAD_ELEMENTS_MAX)
+            && self.may_leave_head(collection)
+    }
+
+    fn may_leave_head(self, collection: &Collection<'_>) -> bool {
+        collection.draft.header.sections[self.0].shape == 0
+            && collection.encoding() == Encoding::Large
             && collection.store().may_page()
     }
 }

@@ -10,7 +10,7 @@ use super::long_leaf::ROOT_BYTES_MAX;
 use crate::collection::Collection;
 use crate::collection::deque::{End, MIDDLE};
 use crate::concurrency::Boxed;
-use crate::drafts::Place;
+use crate::drafts::{Change, Place, UNCOPIED_BYTES_MIN};
 use crate::layout::element::{Element, elements};
 use crate::layout::value::Type;
 
@@ -122,10 +122,53 @@ impl Tree {
                 collection.draft.splice(link.parent, at..at, &child.encode(least_key));
                 return self.split_upwards(collection, leaf, link.parent, Level::Inner).await;
             }
+            if encoded.len() >= UNCOPIED_BYTES_MIN && elements(encoded).count() == 1 {
+                return self.split_around(collection, leaf, range, encoded).await;
+            }
             let place = leaf.place;
             collection.draft.splice(place, range, encoded);
             self.split_upwards(collection, leaf, place, Level::Leaf).await
         })
+    }
+
+    /// Gives a long element a leaf of its own, between the elements before and behind a range. A
+    /// splice and a split would copy it three times more.
+    async fn split_around(
+        self,
+        collection: &mut Collection<'_>,
+        leaf: &mut Leaf,
+        range: Range<usize>,
+        long: &[u8],
+    ) -> Result<()> {
+        let bytes = collection.draft.bytes(leaf.place);
+        let len = bytes.len();
+        let before = bytes[..range.start].to_vec();
+        let behind = bytes[range.end..].to_vec();
+        let mut link = leaf.path.pop();
+        let mut links = Vec::new();
+        let mut last_key = None;
+        for piece in [&before[..], long, &behind[..]].into_iter().filter(|it| !it.is_empty()) {
+            let keys = || elements(piece).map(|(_, element)| element.key);
+            let count = keys().count();
+            if let (Some(link), None) = (&mut link, last_key) {
+                collection.draft.set_page(link.child.page(), piece, Change::Replaced);
+                link.set_count(collection, count);
+            } else {
+                let least_key = last_key.zip(keys().next()).map(|(last, key)| separator(last, key));
+                let child = Child { node: collection.allocate(piece).await?, count };
+                links.extend_from_slice(&child.encode(least_key.unwrap_or_default()));
+            }
+            last_key = keys().last();
+        }
+        let (parent, replaced) = match link {
+            Some(link) => (link.parent, link.range.end..link.range.end),
+            None => {
+                collection.draft.header.sections[self.0].shape += 1;
+                (leaf.place, 0..len)
+            }
+        };
+        collection.draft.splice(parent, replaced, &links);
+        self.split_upwards(collection, leaf, parent, Level::Inner).await
     }
 
     /// Splits the node at the end of a path if it is too long, and then the nodes above it.

@@ -107,9 +107,9 @@ pub(super) fn append(
         }
         state.last_id = id;
         state.entries_added = state.entries_added.wrapping_add(1);
-        let key = id.key();
-        let value = encode(state.last_node.number, fields);
-        Deque::push(stream, End::Back, Element::new(&key, &value)).await
+        // The value is dropped before the page gets its copy.
+        let encoded = Element::new(&id.key(), &encode(state.last_node.number, fields)).encode();
+        Deque::push_encoded(stream, End::Back, encoded).await
     })
 }
 

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
-use ferrokit_engine::{Entry, KeyspaceId, Parts, ReadOptions};
+use ferrokit_engine::{Entry, KeyspaceId, Parts, ReadOptions, Span};
 use ferrokit_primitives::lock;
 use ferrokit_protocol::refusal::{Refusal, Result};
 use ferrokit_work::{Purpose, Reservation};
@@ -119,6 +119,9 @@ impl Snapshot {
     }
 }
 
+/// Most pages are no longer than this, and take one read.
+const START: Span = Span::at(0, 16 << 10);
+
 /// The pages among the keys of a write.
 pub(crate) fn pages_among<'k>(keys: impl Iterator<Item = (KeyspaceId, &'k [u8])>) -> Vec<PageKey> {
     keys.filter(|(keyspace, _)| *keyspace == PAGES).map(|(_, key)| key.into()).collect()
@@ -137,19 +140,26 @@ impl Store {
             if !snapshots.iter().any(|it| it.lacks(key)) {
                 continue;
             }
-            // The page of a string can be very long, so its memory is reserved before it is read.
-            let mut len = 0;
-            let mut measure = |page: Parts<'_>| len = page.value_len();
-            let options = ReadOptions::APPLIED;
-            _ = self.engine().get_parts_with(PAGES, key, &[], &options, &mut measure).await;
-            snapshots.iter().filter(|it| it.lacks(key)).for_each(|it| it.reserve(len));
-            if !snapshots.iter().any(|it| it.lacks(key)) {
-                continue;
-            }
             // A page that does not exist yet is saved empty. No snapshot leads to it.
             let mut page: Arc<[u8]> = Arc::default();
-            let mut keep = |entry: Entry<'_>| page = entry.value.into();
-            let read = self.engine().get_with(PAGES, key, &options, &mut keep).await;
+            let mut len = 0;
+            let mut keep_start = |parts: Parts<'_>| {
+                len = parts.value_len();
+                page = parts.span(START).unwrap_or_default().into();
+            };
+            let options = ReadOptions::APPLIED;
+            let engine = self.engine();
+            let mut read =
+                engine.get_parts_with(PAGES, key, &[START], &options, &mut keep_start).await;
+            if len > page.len() {
+                // A page can be very long, so its memory is reserved before it is read.
+                snapshots.iter().filter(|it| it.lacks(key)).for_each(|it| it.reserve(len));
+                if !snapshots.iter().any(|it| it.lacks(key)) {
+                    continue;
+                }
+                let mut keep = |entry: Entry<'_>| page = entry.value.into();
+                read = engine.get_with(PAGES, key, &options, &mut keep).await;
+            }
             for snapshot in snapshots.iter().filter(|it| it.lacks(key)) {
                 snapshot.save(key, read.is_ok().then_some(&page));
             }

@@ -134,3 +134,36 @@ fn short_elements_beside_a_long_one_share_their_pages() {
     case.run(add).unwrap();
     assert!(case.entries(PAGES).len() < 50, "{}", case.entries(PAGES).len());
 }
+
+/// A long element gets a leaf between the short ones of the root, or of a leaf that is a page.
+#[test]
+fn a_long_element_goes_to_any_place_among_short_ones() {
+    let short = |index: usize| format!("{index:040}").into_bytes();
+    for len in [1, 3, 200] {
+        for place in [0, 1, len / 2, len - 1].into_iter().filter(|place| *place < len) {
+            let case = Case::open("hybridlog:data?memory=8MiB&page=256KiB", SimMachine::new(1));
+            let mut expected = Vec::from_iter((0..len).map(short));
+            case.run(async |db| {
+                for (index, element) in expected.iter().enumerate() {
+                    db.list_push(b"list", End::Back, &[element], false).await?;
+                    db.sorted_set_add(KEY, &[(element, index as f64)], Default::default()).await?;
+                }
+                db.list_set(b"list", place as i64, &LONG).await?;
+                db.sorted_set_add(KEY, &[(&LONG, place as f64 - 0.5)], Default::default()).await?;
+                for (index, element) in expected.iter().enumerate() {
+                    let rank = index + usize::from(index >= place);
+                    let found = db.sorted_set_rank(KEY, element, End::Front).await?;
+                    assert_eq!(found, Some((rank, index as f64)), "{place} of {len}");
+                }
+                assert_eq!(db.sorted_set_rank(KEY, &LONG, End::Front).await?.unwrap().0, place);
+                expected[place] = LONG.to_vec();
+                let mut listed = Vec::new();
+                db.list_range(b"list", 0, -1, |element| listed.push(element.to_vec())).await?;
+                assert!(listed == expected, "{place} of {len}");
+                db.delete(&[b"list", KEY]).await
+            })
+            .unwrap();
+            case.assert_all_reclaimed();
+        }
+    }
+}
