@@ -24,6 +24,17 @@ pub(crate) trait StepSink: Send {
     fn flush(&mut self) -> Boxed<'_, ()>;
 }
 
+/// Keeps all steps, for a caller that knows them to be few.
+impl StepSink for Steps {
+    fn steps(&mut self) -> &mut Steps {
+        self
+    }
+
+    fn flush(&mut self) -> Boxed<'_, ()> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+}
+
 impl Collection<'_> {
     /// Whether the changes are described. Otherwise the other methods do nothing.
     #[inline]

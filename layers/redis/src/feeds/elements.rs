@@ -1,4 +1,4 @@
-//! The elements of a hash, a set, a sorted set, a list or an array as changes, a few at a time.
+//! The elements of a hash, a set, a sorted set, a list, an array or a stream as changes, a few at a time.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -10,7 +10,7 @@ use ferrokit_protocol::score::push_score;
 use crate::collection::sections::{FIELDS, MEMBERS};
 use crate::collection::{Collection, Deque, End, scored};
 use crate::datatypes::arrays::{self, INDEX_MAX, Indexes};
-use crate::datatypes::hashes;
+use crate::datatypes::{hashes, streams};
 use crate::layout::changes::{Changes, Item, Steps, text_of};
 use crate::layout::element::Element;
 use crate::layout::kind::Kind;
@@ -28,8 +28,13 @@ pub(super) enum Order {
     ByHash,
 }
 
-pub(super) fn has_elements(kind: Kind) -> bool {
-    has_names(kind) || matches!(kind, Kind::Builtin(Type::List) | Kind::Array)
+/// Whether [`read`] takes a value in short parts.
+pub(super) fn has_parts(collection: &Collection<'_>) -> bool {
+    match collection.kind() {
+        Kind::Builtin(Type::Stream) => streams::whole::bytes_of_groups(collection) <= READ_BYTES,
+        Kind::Builtin(Type::List) | Kind::Array => true,
+        kind => has_names(kind),
+    }
 }
 
 /// Whether its changes name the elements, and not their places.
@@ -70,8 +75,14 @@ pub(super) async fn read(
             Deque::visit(collection, ranks.clone(), End::Front, &mut add).await?;
             if ranks.end < len { ranks.end as u64 } else { 0 }
         }
+        Kind::Builtin(Type::Stream) => {
+            let len = Deque::len(collection);
+            let ranks = position as usize..len.min(position as usize + count_of(len));
+            Box::pin(streams::whole::list_part(collection, ranks.clone(), steps)).await?;
+            if ranks.end < len { ranks.end as u64 } else { 0 }
+        }
         Kind::Array => read_array(collection, position, steps).await?,
-        Kind::Builtin(Type::String | Type::Stream) | Kind::Module(_) => {
+        Kind::Builtin(Type::String) | Kind::Module(_) => {
             return Err(Refusal::WRONG_TYPE);
         }
     };

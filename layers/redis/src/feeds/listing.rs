@@ -337,7 +337,7 @@ async fn try_read_part(
     subject.expire_at = state.expire_at;
     let Some(Peeked::Collection(mut collection)) = db.peek_any(key).await? else { return Ok(None) };
     let kind = collection.kind();
-    if !elements::has_elements(kind) {
+    if !elements::has_parts(&collection) {
         return Ok(None);
     }
     let mut steps = Steps::default();

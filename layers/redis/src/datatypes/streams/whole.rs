@@ -3,6 +3,8 @@
 //! An entry can be pending after it has left the stream, but no command makes it so. A placeholder
 //! stands in for it while the copy has no other entries.
 
+use std::ops::Range;
+
 use ferrokit_protocol::refusal::Result;
 
 use super::directory::{Consumer, Group, Owner};
@@ -21,7 +23,37 @@ use crate::layout::stream_id::StreamId;
 const READ_AT_ONCE: usize = 64;
 
 pub(crate) async fn list_steps(stream: &mut Collection<'_>, out: &mut dyn StepSink) -> Result<()> {
-    let state = State::of(stream)?;
+    list_part(stream, 0..Deque::len(stream), out).await
+}
+
+/// Lists the entries with these ranks. The first part also creates the groups, and the last one
+/// gives them their state.
+pub(crate) async fn list_part(
+    stream: &mut Collection<'_>,
+    ranks: Range<usize>,
+    out: &mut dyn StepSink,
+) -> Result<()> {
+    if ranks.start == 0 {
+        list_start(stream, out).await?;
+    }
+    for start in ranks.clone().step_by(READ_AT_ONCE) {
+        let mut add = |entry: EntryRef<'_>| steps::add(out.steps(), entry.id, entry.fields());
+        let end = ranks.end.min(start + READ_AT_ONCE);
+        entries::visit_ranks(stream, start..end, End::Front, &mut add).await?;
+        flush(stream, out).await?;
+    }
+    if ranks.end >= Deque::len(stream) {
+        list_end(stream, out).await?;
+    }
+    out.flush().await
+}
+
+/// The bytes of the groups, the pending entries and the producers, which no part divides.
+pub(crate) fn bytes_of_groups(stream: &Collection<'_>) -> usize {
+    stream.stored_bytes().saturating_sub(Deque::bytes(stream))
+}
+
+async fn list_start(stream: &mut Collection<'_>, out: &mut dyn StepSink) -> Result<()> {
     let groups = Group::all(stream).await?;
     for (name, group) in &groups {
         list_group(stream, name, *group, out).await?;
@@ -30,18 +62,17 @@ pub(crate) async fn list_steps(stream: &mut Collection<'_>, out: &mut dyn StepSi
         steps::add_placeholder(out.steps(), StreamId::new(0, 1));
         steps::trim(out.steps(), StreamId::MIN);
     }
-    for start in (0..Deque::len(stream)).step_by(READ_AT_ONCE) {
-        let mut add = |entry: EntryRef<'_>| steps::add(out.steps(), entry.id, entry.fields());
-        entries::visit_ranks(stream, start..start + READ_AT_ONCE, End::Front, &mut add).await?;
-        flush(stream, out).await?;
-    }
+    Ok(())
+}
+
+async fn list_end(stream: &mut Collection<'_>, out: &mut dyn StepSink) -> Result<()> {
+    let state = State::of(stream)?;
     steps::set_counters(out.steps(), &state);
-    for (name, group) in &groups {
+    for (name, group) in &Group::all(stream).await? {
         steps::move_group(out.steps(), &state, name, *group);
         list_pending(stream, name, group.owner, out).await?;
     }
-    list_messages(stream, out).await?;
-    out.flush().await
+    list_messages(stream, out).await
 }
 
 /// Lists a group with its consumers, and the pending entries that the stream does not have.

@@ -49,13 +49,16 @@ impl Mirror {
         let Some(elements) = self.keys.get_mut(key) else { return };
         let named = |prefix| entry.keys().filter_map(move |name| name.strip_prefix(prefix));
         match entry["command"].as_str() {
-            "hset" | "sadd" => elements.extend(named("after.").map(str::to_owned)),
+            "hset" | "sadd" | "zadd" => elements.extend(named("after.").map(str::to_owned)),
             "hdel" | "srem" => elements.retain(|it| !entry.contains_key(&format!("removed.{it}"))),
             "rpush" => {
                 elements.extend((0..).map_while(|at| entry.get(&format!("after.{at}")).cloned()));
             }
+            "armset" => {
+                elements.extend(named("after.").map(|it| entry[&format!("after.{it}")].clone()))
+            }
             "lpop" => _ = elements.remove(0),
-            "xadd" => elements.push(entry["arg.0"].clone()),
+            "xadd" => elements.push(entry["after.f"].clone()),
             _ => {}
         }
         if elements.is_empty() {
@@ -86,8 +89,12 @@ fn listing(kind: &str, when_full: WhenFull) -> (Case, Vec<Vec<u8>>) {
     let case = open("memory:", SimMachine::new(1));
     let elements = numbers(0..ELEMENTS, 500);
     case.run(async |db| -> Result<()> {
-        for element in &elements {
+        for (index, element) in elements.iter().enumerate() {
             match kind {
+                "zset" => {
+                    _ = db.sorted_set_add(b"k", &[(element, 1.0)], Default::default()).await?
+                }
+                "array" => _ = db.array_set(b"k", index as u64, &[element]).await?,
                 "hash" => _ = db.hash_set(b"k", &[(element, b"value")]).await?,
                 "set" => _ = db.set_add(b"k", &[element]).await?,
                 "list" => _ = db.list_push(b"k", End::Back, &[element], false).await?,
@@ -104,7 +111,7 @@ fn listing(kind: &str, when_full: WhenFull) -> (Case, Vec<Vec<u8>>) {
 
 #[test]
 fn a_large_value_is_listed_in_parts_that_leave_room_for_writers() {
-    for kind in ["hash", "set", "list"] {
+    for kind in ["hash", "set", "zset", "list", "array", "stream"] {
         for when_full in [WhenFull::Drop, WhenFull::Refuse] {
             let (case, elements) = listing(kind, when_full);
             let mut mirror = Mirror::default();
@@ -162,12 +169,15 @@ fn a_value_is_listed_again_if_its_parts_no_longer_fit_together() {
 fn a_value_that_must_be_listed_whole_may_exceed_its_feed_for_a_while() {
     for when_full in [WhenFull::Drop, WhenFull::Refuse] {
         let (case, _) = listing("stream", when_full);
+        let mut mirror = Mirror::default();
+        mirror.follow(&case);
+        let entry: &[(&[u8], &[u8])] = &[(b"f", b"last")];
+        case.run(async |db| db.stream_add(b"k", entry, AddOptions::default()).await).unwrap();
         advance(&case).unwrap();
         case.run(async |db| db.set(b"k-other", b"v", None).await).unwrap();
         pass(&case, 1000);
-        let mut mirror = Mirror::default();
         mirror.finish(&case);
-        assert_eq!(mirror.keys["k"].len(), ELEMENTS);
+        assert_eq!((mirror.keys["k"].len(), mirror.listings), (ELEMENTS + 1, 2));
         assert!(entries(&case).len() < ELEMENTS / 4);
     }
 }
