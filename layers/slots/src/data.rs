@@ -158,6 +158,11 @@ pub trait Departure: Send {
     /// The next chunk, which may be empty.
     async fn next(&mut self) -> Result<(Bytes, Backlog)>;
 
+    /// Whether keys have changed faster than this round could read them, since the last call.
+    fn take_outrun(&mut self) -> bool {
+        false
+    }
+
     /// Clients have stopped using the slots. The store's own work has to leave them alone too, until
     /// this is dropped. The attempt has failed or switched by then.
     fn freeze(&mut self);

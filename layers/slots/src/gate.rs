@@ -3,7 +3,7 @@
 //! Commands run under a [`Pass`], which keeps one [`View`]. So the agent can show a view that holds
 //! some slots back, and then wait until no command runs under an earlier one.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -92,6 +92,9 @@ pub struct Gate {
     earlier: Mutex<Vec<Weak<Lane>>>,
     draining: Urgency,
     views: watch::Sender<Arc<View>>,
+    /// The moving slots whose writers wait just now. No view has them, since nothing else may wait.
+    braked: watch::Sender<Option<SlotSet>>,
+    is_braking: AtomicBool,
     /// Microseconds of the monotonic clock. Between the two, commands wait for a new lease.
     lease_until: AtomicU64,
     down_from: AtomicU64,
@@ -153,6 +156,8 @@ impl Gate {
             earlier: Mutex::default(),
             draining: Urgency::default(),
             views: watch::Sender::new(view),
+            braked: watch::Sender::new(None),
+            is_braking: AtomicBool::new(false),
             lease_until: AtomicU64::new(0),
             down_from: AtomicU64::new(0),
             tenure: AtomicU64::new(0),
@@ -231,6 +236,28 @@ impl Gate {
         } else {
             Route::Undecided
         }
+    }
+
+    /// Whether a move makes the writers of any slot wait, so that its copy can catch up.
+    #[inline]
+    pub fn is_braking(&self) -> bool {
+        self.is_braking.load(Ordering::Relaxed)
+    }
+
+    /// Whether the writers of this slot should wait for the next [change](Self::brake_changed).
+    pub fn brakes(&self, slot: Slot) -> bool {
+        self.braked.borrow().as_ref().is_some_and(|slots| slots.contains(slot))
+    }
+
+    /// Completes when the brake is next applied or released.
+    pub fn brake_changed(&self) -> impl Future<Output = ()> + use<> {
+        let mut braked = self.braked.subscribe();
+        async move { _ = braked.changed().await }
+    }
+
+    pub(crate) fn set_braked(&self, slots: Option<SlotSet>) {
+        self.is_braking.store(slots.is_some(), Ordering::Relaxed);
+        self.braked.send_replace(slots);
     }
 
     /// If so, no slot is [undecided](Route::Undecided).

@@ -67,6 +67,9 @@ pub struct Export {
     frozen: Vec<Frozen>,
     /// The records as they were last sent.
     records: Records,
+    /// The entries that were unread when this round last took changes in.
+    unread_before: Option<usize>,
+    is_outrun: bool,
 }
 
 /// The current round of one store, and what has changed for the next.
@@ -110,6 +113,8 @@ impl Export {
             reservation: None,
             frozen: Vec::new(),
             records: Records::new(),
+            unread_before: None,
+            is_outrun: false,
         })
     }
 
@@ -188,6 +193,7 @@ impl Export {
         let changed =
             self.own.changed() + self.tenants.as_ref().map_or(0, PartitionExports::changed);
         if self.is_round_done() || changed > CHANGED_MAX {
+            self.compare_unread();
             self.own.take_changes_in();
             self.tenants.iter_mut().for_each(PartitionExports::take_changes_in);
         }
@@ -202,6 +208,21 @@ impl Export {
             None => self.own.read_chunk(store, &self.selection).await?,
         };
         Ok((chunk, if self.is_round_done() { Unread::Changes } else { Unread::Round }))
+    }
+
+    /// Whether entries have changed faster than they were read, since the last call. The round then
+    /// does not end unless the writers slow down.
+    pub fn take_outrun(&mut self) -> bool {
+        std::mem::take(&mut self.is_outrun)
+    }
+
+    fn compare_unread(&mut self) {
+        let unread = self.own.unread() + self.tenants.as_ref().map_or(0, PartitionExports::unread);
+        // The pages of a new collection come first, and the changes wait for as long as they take.
+        let is_reading_changes = !self.is_round_done() && self.own.new_collections.is_empty();
+        let before =
+            std::mem::replace(&mut self.unread_before, is_reading_changes.then_some(unread));
+        self.is_outrun |= is_reading_changes && before.is_some_and(|it| unread > it + READ_ENTRIES);
     }
 
     fn is_round_done(&self) -> bool {
@@ -288,6 +309,11 @@ impl Rounds {
     /// The number of the entries that wait for the next round.
     pub(super) fn changed(&self) -> usize {
         self.changed_keys.len() + self.changed_pages.len() + self.beside.changed()
+    }
+
+    /// The number of the listed entries that this round has yet to read.
+    pub(super) fn unread(&self) -> usize {
+        self.keys.len() + self.pages.len()
     }
 
     /// Follows the change of one entry.

@@ -136,6 +136,10 @@ impl PartitionExports {
         self.changed.insert(partition);
     }
 
+    pub(super) fn unread(&self) -> usize {
+        self.unread.iter().filter_map(|it| self.all.get(it)).map(|it| it.rounds.unread()).sum()
+    }
+
     pub(super) fn take_changes_in(&mut self) {
         self.changed_entries = 0;
         for partition in take(&mut self.changed) {

@@ -135,3 +135,21 @@ fn only_selected_keys_move_and_a_flush_of_either_side_fails_the_move() {
         assert!(refusal.to_string().contains("was flushed"), "{refusal}");
     }
 }
+
+#[test]
+fn an_export_tells_when_keys_change_faster_than_it_reads_them() {
+    let source = Case::open("memory:?change_log=64MiB", SimMachine::new(1));
+    let store = &source.store;
+    let mut export = source.host.wait(Export::begin(store, all_keys())).unwrap();
+    let mut numbers = 0_u32..;
+    let mut write_and_read = |chunks: usize| {
+        let keys = Vec::from_iter(numbers.by_ref().take(140_000).map(u32::to_be_bytes));
+        let pairs = Vec::from_iter(keys.iter().map(|key| (&key[..], &b"v"[..])));
+        for pairs in pairs.chunks(1000) {
+            source.run(async |db| db.set_many(pairs, false).await).unwrap();
+        }
+        (0..chunks).for_each(|_| _ = source.host.wait(export.next(store)).unwrap());
+        export.take_outrun()
+    };
+    assert_eq!([1, 1].map(&mut write_and_read), [false, true]);
+}

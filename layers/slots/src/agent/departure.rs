@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_cluster::Cluster;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Agent;
+use super::brake::Brake;
 use super::calls::{Fault, call};
 use super::moving::Room;
 use super::state::HOLD_TIME;
@@ -37,6 +38,7 @@ struct Sender<'s> {
     target: NodeId,
     attempt: Attempt,
     progress: &'s Mutex<MoveProgress>,
+    brake: Brake,
 }
 
 impl Sender<'_> {
@@ -61,13 +63,17 @@ impl Sender<'_> {
 
     /// Returns the bytes of the round, and what is left. It reads a chunk while the last one travels.
     async fn send_round(&self, departure: &mut dyn Departure) -> Result<(usize, Backlog), Fault> {
+        let began = Instant::now();
         let mut bytes = 0;
         let mut read = departure.next().await?;
         loop {
             let (chunk, backlog) = read;
             bytes += chunk.len();
+            self.brake.note_chunk(departure.take_outrun());
             if backlog != Backlog::Round {
-                return self.send_chunk(chunk).await.map(|()| (bytes, backlog));
+                self.send_chunk(chunk).await?;
+                self.brake.note_round(bytes, began.elapsed());
+                return Ok((bytes, backlog));
             }
             let (sent, next) = tokio::join!(biased; self.send_chunk(chunk), departure.next());
             sent?;
@@ -105,7 +111,13 @@ impl Agent {
         let attempt = moving.current_attempt();
         let target = view.map.shards.get(&moving.to).map_or(0, |shard| shard.primary);
         let Ok(cluster) = self.current_cluster() else { return sleep(RETRY_PAUSE).await };
-        let sender = Sender { cluster, target, attempt, progress: &self.moving.progress };
+        let sender = Sender {
+            cluster,
+            target,
+            attempt,
+            progress: &self.moving.progress,
+            brake: Brake::new(),
+        };
         let is_current = |view: &View| view.map.move_of(attempt).is_some();
         let mut has_failed = false;
         let work = async {
@@ -173,16 +185,17 @@ impl Agent {
         self.show_phase(Phase::Copying);
         let mut boxed = self.data.depart(&moving.slots()).await?;
         let departure = &mut *boxed;
-        let copied_bytes = sender.send_round(departure).await?.0;
+        let set_held = |is_held: bool| self.gate.set_braked(is_held.then(|| moving.slots()));
+        let copied_bytes = sender.brake.during(&set_held, sender.send_round(departure)).await?.0;
         self.show_phase(Phase::CatchingUp);
         if copied_bytes > SHORT_ROUND_BYTES {
-            sender.catch_up(departure).await?;
+            sender.brake.during(&set_held, sender.catch_up(departure)).await?;
         }
         // So that the wait for devices and replicas is short while the slots are held.
         sender.step(Step::Sync, Bytes::new()).await?;
         self.await_copies(moving).await?;
         self.show_phase(Phase::CatchingUp);
-        sender.catch_up(departure).await?;
+        sender.brake.during(&set_held, sender.catch_up(departure)).await?;
 
         self.show_phase(Phase::Switching);
         self.change(|state| state.switching.push(sender.attempt));

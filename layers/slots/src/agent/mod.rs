@@ -19,6 +19,7 @@
 //! An `async fn` is compiled in each crate that awaits it. So the large futures here are boxed.
 
 mod arrival;
+mod brake;
 mod calls;
 mod candidates;
 mod custody;

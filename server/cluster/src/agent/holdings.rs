@@ -194,6 +194,10 @@ impl Departing {
 
 #[async_trait]
 impl Departure for Departing {
+    fn take_outrun(&mut self) -> bool {
+        self.export.take_outrun()
+    }
+
     async fn next(&mut self) -> Result<(Bytes, Backlog)> {
         // A move that reads only memory would keep this thread from all other tasks.
         next_round().await;

@@ -134,9 +134,20 @@ impl<'r> Decider<'r> {
     }
 
     pub(super) fn is_held(&self, request: Request<'_>) -> bool {
-        !self.routing.cluster.gate.is_settled(self.pass, self.now)
-            && self.session.is_authenticated
-            && self.route(request, self.demand(request)) == Some(Route::Undecided)
+        let gate = &self.routing.cluster.gate;
+        let is_undecided = || self.route(request, self.demand(request)) == Some(Route::Undecided);
+        self.session.is_authenticated
+            && (!gate.is_settled(self.pass, self.now) && is_undecided()
+                || gate.is_braking() && self.is_braked(request))
+    }
+
+    /// Only what can add data waits. So the consumers of queues and feeds keep their pace.
+    #[cold]
+    fn is_braked(&self, request: Request<'_>) -> bool {
+        let flags = admission::flags_with_queue(self.services, self.session, request);
+        flags.intersects(Flags::DENYOOM | Flags::MAY_REPLICATE)
+            && !flags.contains(Flags::PUBSUB)
+            && self.demand(request).slot.is_some_and(|it| self.routing.cluster.gate.brakes(it))
     }
 
     pub(super) fn is_served(&self, request: Request<'_>) -> bool {

@@ -201,8 +201,12 @@ impl SessionRouter for Routing {
         let serial = self.serial;
         let period = if was_served { BLOCKED_RECHECK_PERIOD } else { RECHECK_PERIOD };
         let mut views = self.cluster.gate.subscribe();
+        let brake_changed = self.cluster.gate.brake_changed();
         Some(Box::pin(async move {
-            _ = tokio::time::timeout(period, views.wait_for(|view| view.serial != serial)).await;
+            tokio::select! {
+                _ = tokio::time::timeout(period, views.wait_for(|view| view.serial != serial)) => {}
+                () = brake_changed, if !was_served => {}
+            }
         }))
     }
 
