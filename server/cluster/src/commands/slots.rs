@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ferrokit_engine::KeyspaceId;
 use ferrokit_module::Arity::{AtLeast, Exactly};
+use ferrokit_module::work::Holding;
 use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::shown;
 use ferrokit_redis::{ClientId, Refusal, Result};
@@ -255,9 +256,11 @@ async fn get_keys(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     let (count, slot) = wanted.ok_or_else(|| error("Invalid slot or number of keys"))?;
     let mut bytes_left = cx.services.limits.output_hard_bytes;
     let mut keys = Vec::new();
+    let mut memory = Holding::default();
     if count > 0 {
         visit_keys(cx, mode, slot, |key| {
             bytes_left = bytes_left.saturating_sub(size_of::<Key>() + key.len());
+            memory.note(Holding::bytes_of_copy(key.len()));
             keys.push(key);
             keys.len() < count && bytes_left > 0
         })

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
+use ferrokit_work::Holding;
 
 use super::Table;
 use super::buckets::{bucket_of, mask_of};
@@ -154,9 +155,10 @@ impl Table {
             return scan.await.map(drop);
         }
         let mut seen = HashSet::new();
+        let mut memory = Holding::default();
         while wanted > 0 {
             let element = self.pick(collection, values).await?;
-            if count <= 1 || seen.insert(element.key.to_vec()) {
+            if count <= 1 || !seen.contains(element.key) && seen.insert(memory.copy(element.key)) {
                 wanted = if visit(element).is_break() { 0 } else { wanted - 1 };
             }
             collection.pace(wanted).await;
