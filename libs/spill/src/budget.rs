@@ -1,9 +1,9 @@
 //! The limit that arrays share, and their accounts.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 
 /// A limit of memory, and a directory for what exceeds it. Clones share the accounts.
 #[derive(Clone, Debug)]
@@ -15,6 +15,29 @@ struct Accounts {
     directory: Option<PathBuf>,
     in_memory: AtomicUsize,
     in_files: AtomicUsize,
+    total: OnceLock<Total>,
+}
+
+/// The memory of the budgets that have [joined](Budget::join) it. Clones share the accounts.
+#[derive(Clone, Debug, Default)]
+pub struct Total(Arc<Sums>);
+
+#[derive(Debug, Default)]
+struct Sums {
+    in_memory: AtomicUsize,
+    /// The budgets that have anything in memory.
+    users: AtomicUsize,
+}
+
+impl Total {
+    fn follow(&self, before: usize, after: usize) {
+        self.0.in_memory.fetch_add(after.wrapping_sub(before), Relaxed);
+        if before == 0 || after == 0 {
+            self.0
+                .users
+                .fetch_add(usize::from(after > 0).wrapping_sub((before > 0).into()), Relaxed);
+        }
+    }
 }
 
 impl Budget {
@@ -26,12 +49,19 @@ impl Budget {
             directory,
             in_memory: AtomicUsize::new(0),
             in_files: AtomicUsize::new(0),
+            total: OnceLock::new(),
         }))
     }
 
     /// A budget that only counts.
     pub fn unlimited() -> Self {
         Self::new(usize::MAX, None)
+    }
+
+    /// Makes the limit hold for all budgets of `total` together. Each may still have an equal part of
+    /// it, and those with more are then [exceeded](Self::is_exceeded). Call it before the first charge.
+    pub fn join(&self, total: &Total) {
+        self.0.total.get_or_init(|| total.clone());
     }
 
     /// The bytes that may be in memory.
@@ -61,7 +91,13 @@ impl Budget {
 
     /// Whether `bytes` more in memory would be within the limit.
     pub fn has_room_for(&self, bytes: usize) -> bool {
-        self.in_memory().saturating_add(bytes) <= self.limit()
+        let own = self.in_memory();
+        let Some(Total(sums)) = self.0.total.get() else {
+            return own.saturating_add(bytes) <= self.limit();
+        };
+        let users = sums.users.load(Relaxed).saturating_add((own == 0).into()).max(1);
+        sums.in_memory.load(Relaxed).saturating_add(bytes) <= self.limit()
+            || own.saturating_add(bytes) <= self.limit() / users
     }
 
     /// Whether more is in memory than the limit allows.
@@ -107,11 +143,13 @@ impl Charge {
 
     /// Counts `bytes` in place of what was counted so far.
     pub fn set(&mut self, bytes: usize) {
-        let account = self.budget.account(self.place);
-        if bytes > self.bytes {
-            account.fetch_add(bytes - self.bytes, Relaxed);
-        } else if bytes < self.bytes {
-            account.fetch_sub(self.bytes - bytes, Relaxed);
+        if bytes == self.bytes {
+            return;
+        }
+        let change = bytes.wrapping_sub(self.bytes);
+        let before = self.budget.account(self.place).fetch_add(change, Relaxed);
+        if let Some(total) = self.budget.0.total.get().filter(|_| self.place == Place::Memory) {
+            total.follow(before, before.wrapping_add(change));
         }
         self.bytes = bytes;
     }
@@ -135,5 +173,25 @@ impl Charge {
 impl Drop for Charge {
     fn drop(&mut self) {
         self.set(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn joined_budgets_share_their_limit_and_each_can_get_an_equal_part() {
+        let total = Total::default();
+        let [first, second] = [(); 2].map(|()| Budget::new(100, None));
+        first.join(&total);
+        second.join(&total);
+        assert!(first.has_room_for(100));
+        let of_first = first.charge(90);
+        assert!(second.has_room_for(50) && !second.has_room_for(51));
+        let _of_second = second.charge(50);
+        assert!(first.is_exceeded() && !second.is_exceeded());
+        drop(of_first);
+        assert!(second.has_room_for(50) && !second.has_room_for(51));
     }
 }

@@ -23,5 +23,5 @@ mod budget;
 mod mapping;
 
 pub use array::Array;
-pub use budget::{Budget, Charge};
+pub use budget::{Budget, Charge, Total};
 pub use bytemuck::Pod;

@@ -84,7 +84,7 @@ pub fn module() -> Module {
     module.setup(async move |store| {
         store.attach(Catalog::new(store, settings).await?);
         store.add_importer(catalog::import);
-        store.attach(Arc::new(Cursors::new(store.env())));
+        store.attach(Arc::new(Cursors::new(store)));
         Ok(())
     });
     module.job("search-keys", jobs::follow_keys);

@@ -60,7 +60,12 @@ impl Limits {
         }
     }
 
-    /// What one query may hold, and what all cursors may.
+    /// What all cursors may hold.
+    pub(crate) fn cursor_bytes_max(&self) -> usize {
+        (self.memory_max / 2).max(16 << 20)
+    }
+
+    /// What one query may hold.
     pub(crate) fn working_bytes_max(&self) -> usize {
         (self.memory_max / 2).max(64 << 20)
     }

@@ -253,6 +253,13 @@ impl Row {
         self.0.iter_mut().map(|(name, value)| (&**name, value))
     }
 
+    /// Gives up the room for further properties. An allocator may keep a block that merely shrinks.
+    pub(crate) fn shrink(&mut self) {
+        let mut exact = Vec::with_capacity(self.0.len());
+        exact.append(&mut self.0);
+        self.0 = exact;
+    }
+
     /// About how much memory the row takes.
     pub(crate) fn bytes(&self) -> usize {
         let property =

@@ -41,7 +41,12 @@ pub fn module() -> Module {
     commands::declare(&mut module);
 
     let caches = Arc::new(Caches::new());
-    module.attach(Arc::clone(&caches));
+    let attached = Arc::clone(&caches);
+    module.setup(async move |store| {
+        attached.share_limit(store);
+        store.attach(attached);
+        Ok(())
+    });
     module.configure = Some(Box::new(move |parameter| {
         caches.set_limit(parameter("vset-max-memory").and_then(|bytes| bytes.parse().ok()));
     }));

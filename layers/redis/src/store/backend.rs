@@ -142,6 +142,7 @@ impl Store {
         self.backend.whole = Some(Arc::clone(whole.whole_engine()));
         self.backend.open_commit = Arc::clone(&whole.backend.open_commit);
         self.backend.expiry_pauses = Arc::clone(&whole.backend.expiry_pauses);
+        self.extensions.common = Arc::clone(&whole.extensions.common);
         self
     }
 

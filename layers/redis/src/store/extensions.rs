@@ -1,7 +1,9 @@
 //! [`Extensions`]: the types, hooks and state that modules have added to a store.
 
 use std::any::Any;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+
+use ferrokit_primitives::lock;
 
 use super::Store;
 use crate::callbacks::{Participant, TypeRegistry};
@@ -12,6 +14,7 @@ pub(super) struct Extensions {
     types: TypeRegistry,
     participants: Vec<Arc<dyn Participant>>,
     attached: Vec<Arc<dyn Any + Send + Sync>>,
+    pub(super) common: Arc<Mutex<Vec<Arc<dyn Any + Send + Sync>>>>,
 }
 
 impl Extensions {
@@ -29,6 +32,18 @@ impl Store {
     /// The value of a type that was [attached](Self::attach).
     pub fn attached<T: Any>(&self) -> Option<&T> {
         self.extensions.attached.iter().find_map(|state| state.downcast_ref())
+    }
+
+    /// The one value of a type that the stores of all tenants have in common. It is for accounts of
+    /// what they use together, and must hold nothing of their data.
+    pub fn common<T: Any + Send + Sync + Default>(&self) -> Arc<T> {
+        let mut common = lock(&self.extensions.common);
+        let known = common.iter().find_map(|value| Arc::clone(value).downcast().ok());
+        known.unwrap_or_else(|| {
+            let value = Arc::new(T::default());
+            common.push(Arc::<T>::clone(&value));
+            value
+        })
     }
 
     #[inline]

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use ferrokit_module::Result;
 use ferrokit_module::env::Env;
+use ferrokit_module::store::Store;
 use ferrokit_primitives::lock;
+use ferrokit_spill::{Budget, Charge, Total};
 
 use super::{CursorOptions, Rows};
 use crate::refusals::{self, NO_SUCH_CURSOR};
@@ -21,37 +23,44 @@ pub(crate) struct Cursor {
 
 struct Kept {
     cursor: Cursor,
-    bytes: usize,
+    _charge: Charge,
     expires_at: Duration,
 }
 
 pub(crate) struct Cursors {
     kept: Mutex<HashMap<u64, Kept>>,
+    budget: Budget,
     env: Env,
 }
 
+#[derive(Default)]
+struct CursorsOfAllTenants(Total);
+
 impl Cursors {
-    pub(crate) fn new(env: &Env) -> Self {
-        Self { kept: Mutex::default(), env: env.clone() }
+    pub(crate) fn new(store: &Store) -> Self {
+        let budget = Budget::unlimited();
+        budget.join(&store.common::<CursorsOfAllTenants>().0);
+        Self { kept: Mutex::default(), budget, env: store.env().clone() }
     }
 
     /// Keeps a cursor that has more rows, under its id or a new one. Returns that id, or else 0.
-    pub(crate) fn keep(&self, id: Option<u64>, cursor: Cursor, limits: &Limits) -> Result<u64> {
+    pub(crate) fn keep(&self, id: Option<u64>, mut cursor: Cursor, limits: &Limits) -> Result<u64> {
         if cursor.rows.is_finished() {
             return Ok(0);
         }
         let mut kept = self.unexpired();
         let bytes = cursor.rows.bytes();
-        let others: usize = kept.values().map(|it| it.bytes).sum();
-        if id.is_none()
-            && (kept.len() >= CURSORS_MAX || others + bytes > limits.working_bytes_max())
-        {
-            return Err(refusals::TOO_MANY_CURSORS);
+        if id.is_none() {
+            self.budget.set_limit(limits.cursor_bytes_max());
+            if kept.len() >= CURSORS_MAX || !self.budget.has_room_for(bytes) {
+                return Err(refusals::TOO_MANY_CURSORS);
+            }
+            cursor.rows.pipeline.shrink_output();
         }
         // JavaScript can hold 53 bits.
         let id = id.unwrap_or_else(|| (self.env.random.next_u64() >> 11).max(1));
         let expires_at = self.env.clock.monotonic().saturating_add(cursor.options.idle_max);
-        kept.insert(id, Kept { cursor, bytes, expires_at });
+        kept.insert(id, Kept { cursor, _charge: self.budget.charge(bytes), expires_at });
         Ok(id)
     }
 
@@ -74,8 +83,8 @@ impl Cursors {
 
     /// Their number and their bytes.
     pub(crate) fn size(&self) -> (usize, usize) {
-        let kept = self.unexpired();
-        (kept.len(), kept.values().map(|it| it.bytes).sum())
+        let count = self.unexpired().len();
+        (count, self.budget.in_memory())
     }
 
     fn unexpired(&self) -> MutexGuard<'_, HashMap<u64, Kept>> {

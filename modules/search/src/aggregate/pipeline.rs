@@ -197,6 +197,12 @@ impl Pipeline {
         Ok(())
     }
 
+    /// Leaves the finished rows no more memory than they are counted with.
+    pub(crate) fn shrink_output(&mut self) {
+        self.output.iter_mut().for_each(Row::shrink);
+        self.output.shrink_to_fit();
+    }
+
     /// Takes up to `count` finished rows.
     pub(crate) fn take(&mut self, count: usize) -> Vec<Row> {
         let rows: Vec<Row> = self.output.drain(..count.min(self.output.len())).collect();

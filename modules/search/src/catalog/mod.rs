@@ -85,6 +85,9 @@ async fn keep_log_for_journals(store: &Store, directory: Option<&Path>) -> Optio
     if has_journal && has_keys { store.keep_log(None).await.ok() } else { None }
 }
 
+#[derive(Default)]
+struct IndexesOfAllTenants(ferrokit_spill::Total);
+
 impl Catalog {
     pub(crate) async fn new(store: &Store, settings: Arc<Settings>) -> Result<Self> {
         let declarations = settings.embedders.get().map_or("", String::as_str);
@@ -92,6 +95,7 @@ impl Catalog {
         let directory = Site::directory(store, "search");
         let budget = || Budget::new(settings.limits().memory_max, directory.clone());
         let budget = settings.budget.get_or_init(budget).clone();
+        budget.join(&store.common::<IndexesOfAllTenants>().0);
         let early_log = keep_log_for_journals(store, directory.as_deref()).await;
         Ok(Self {
             settings,

@@ -16,6 +16,8 @@ use crate::index::Index;
 use crate::pace::Pace;
 
 const REBALANCE_INTERVAL: Duration = Duration::from_secs(5);
+/// Idle indexes may keep one part in so many of the limit, whatever other tenants need.
+const IDLE_PARTS: usize = 16;
 /// Lets the other job apply the writes that have woken both.
 const SETTLING_TIME: Duration = Duration::from_millis(20);
 
@@ -90,6 +92,11 @@ impl Keeper<'_> {
             }
         }
         self.tick(job, &listing, alarm).await;
+        let budget = &self.catalog.budget;
+        // Nothing tells when other tenants need this memory.
+        if self.catalog.directory.is_some() && budget.in_memory() > budget.limit() / IDLE_PARTS {
+            alarm.within(REBALANCE_INTERVAL);
+        }
         self.rebalance(&listing)
     }
 

@@ -75,6 +75,13 @@ impl Caches {
         caches.ok_or(Refusal::text("ERR the store is not set up for vector sets"))
     }
 
+    /// Makes the limit hold for the caches of all tenants together.
+    pub(crate) fn share_limit(&self, store: &Store) {
+        #[derive(Default)]
+        struct CachesOfAllTenants(ferrokit_spill::Total);
+        self.budget.join(&store.common::<CachesOfAllTenants>().0);
+    }
+
     pub(crate) fn set_limit(&self, bytes: Option<usize>) {
         self.budget.set_limit(bytes.unwrap_or(DEFAULT_LIMIT));
     }
