@@ -112,6 +112,11 @@ pub trait Fs: Send + Sync {
         None
     }
 
+    /// The size of the device of `path`; `None` if that is not known.
+    fn device_bytes(&self, _path: &str) -> Option<u64> {
+        None
+    }
+
     /// Returns `path` in a form that does not depend on the working directory. Use it for paths
     /// that are stored for later, such as the directory of an engine or a checkpoint. A backend
     /// without a working directory returns `path` unchanged.

@@ -10,6 +10,7 @@
 
 #![forbid(unsafe_code)]
 
+mod allowance;
 mod current;
 mod holding;
 mod pool;
@@ -20,6 +21,7 @@ mod tests;
 mod urgency;
 mod work;
 
+pub use allowance::Allowance;
 pub use current::{bytes_to_hold, check, large_turn, stop, with_current};
 pub use holding::Holding;
 pub use pool::{Gauge, Pool, Purpose, Share, Turn};

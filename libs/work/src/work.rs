@@ -63,6 +63,11 @@ impl Work {
         self.held.load(Relaxed)
     }
 
+    /// Whether its share holds more than it could reserve now.
+    pub fn is_overdrawn(&self) -> bool {
+        self.share().is_some_and(|share| share.reserved() > share.limit_for(self.held_bytes()))
+    }
+
     /// How many more it could reserve now.
     pub fn room_bytes(&self) -> usize {
         let room =

@@ -31,7 +31,7 @@ pub fn install(assembly: &mut Assembly) -> Result<Arc<Prefixes>> {
 impl Feature for Prefixes {
     fn reconfigure(&self, services: &Services, subsystem: Subsystem) -> Result<(), Problem> {
         if subsystem == Subsystem::Rules {
-            self.configure(&services.settings, services.listening.workers())?;
+            self.configure(&services.settings, services.all_workers())?;
             // A blocked client then looks whether its keys have another server.
             services.clients.table.all().iter().for_each(|client| client.wake());
         }

@@ -81,8 +81,11 @@ impl Feature for Replicating {
         let is_used = replicas.all().iter().any(|replica| replica.is_ferrokit());
         // An erasure waits until the log is let go.
         let is_erasing = server.tenants.is_erasing.load(Ordering::Relaxed);
-        let backlog =
-            if is_erasing { 0 } else { server.settings.replication().repl_backlog_size.get() };
+        // A replica that is away can have a full sync. Writers have no other way.
+        let backlog = match is_erasing || server.store().backlogs().lack_space() {
+            true => 0,
+            false => server.settings.replication().repl_backlog_size.get(),
+        };
         if let Err(error) = stream.upkeep(server.store(), &server.settings, is_used, backlog).await
         {
             tracing::debug!(%error, "the log for replicas moves on later");

@@ -62,6 +62,11 @@ impl<F: PosixFs> Fs for F {
         Some(blocks.saturating_mul(device.f_frsize))
     }
 
+    fn device_bytes(&self, path: &str) -> Option<u64> {
+        let device = rustix::fs::statvfs(path).ok().filter(|device| device.f_blocks > 0)?;
+        Some(device.f_blocks.saturating_mul(device.f_frsize))
+    }
+
     /// Returns the absolute path, without resolving symbolic links.
     fn absolute(&self, path: &str) -> Result<String> {
         let absolute = std::path::absolute(path).map_err(failed("fs.absolute", path))?;

@@ -54,6 +54,10 @@ impl Fs for SimFs {
         Some(disk.capacity_bytes.saturating_sub(disk.used_bytes()))
     }
 
+    fn device_bytes(&self, _path: &str) -> Option<u64> {
+        Some(self.disk.lock().capacity_bytes)
+    }
+
     fn open(&self, path: &str, mode: OpenMode) -> Result<Arc<dyn File>> {
         let at = place("fs.open", path)?;
         let mut disk = self.disk.lock();

@@ -95,3 +95,84 @@ fn requests_get_only_what_the_process_leaves_of_the_budget() {
     });
     client.check(grow, ":6000001\r\n");
 }
+
+#[test]
+fn a_long_element_is_held_by_the_input_its_page_and_the_log() {
+    const LEN: u64 = 8 * MIB;
+    let long = "v".repeat(LEN as usize);
+    let (server, _directory) = start("hybridlog:{}", &[]);
+    let mut client = server.client();
+    client.ask("RPUSH short a b c");
+    for command in [
+        "SET s",
+        "RPUSH l",
+        "RPUSH l",
+        "LSET short 1",
+        "HSET h a",
+        "HSET h b",
+        "XADD x * f",
+        "XADD x * f",
+    ] {
+        client.ask("CONFIG RESETSTAT");
+        let before = Memory::of(&mut client).field("allocator_allocated");
+        client.send(&request(&Vec::from_iter(command.split(' ').chain([&*long]))));
+        assert!(!matches!(client.read_value(), Value::Error(_)), "{command}");
+        let peak = Memory::of(&mut client).field("allocator_allocated_peak") - before;
+        let copies = if command == "SET s" { 2 } else { 3 };
+        assert!((LEN..copies * LEN + LEN / 2).contains(&peak), "{command}: {peak}");
+    }
+}
+
+/// A server with a budget of 64 MiB, of which a table gets 4.
+fn start_small() -> (ChildServer, Directory) {
+    start("hybridlog:{}", &["--memory-budget", "64mb"])
+}
+
+fn ask(client: &mut Client, words: &[&str]) -> Value {
+    client.send(&request(words));
+    client.read_value()
+}
+
+#[test]
+fn a_script_cannot_overdraw_by_commands_that_run_to_their_end() {
+    let (server, _directory) = start_small();
+    let mut client = server.client();
+    let script = "redis.call('SET', 'k', 1) local s = string.rep('x', 1e5) \
+        for i = 1, 1000 do redis.pcall('PUBLISH', 'c', s) end";
+    client.send(&request(&["EVAL", script, "0"]));
+    expect_error(&mut client, "request-max-memory");
+    assert!(Memory::of(&mut client).field("mem_requests_peak") <= 17 * MIB);
+    client.check("EXISTS k", ":0\r\n");
+}
+
+#[test]
+fn scripts_and_tracked_keys_stay_within_their_part_of_the_budget() {
+    let (server, _directory) = start_small();
+    let mut client = server.client();
+    let script = |number: i64| format!("return {number} --{}", "x".repeat(100_000));
+    let loads = |client: &mut Client, number| {
+        !matches!(ask(client, &["SCRIPT", "LOAD", &script(number)]), Value::Error(_))
+    };
+    for round in 0..2 {
+        for number in 0..100 {
+            let number = 1000 + number;
+            assert_eq!(ask(&mut client, &["EVAL", &script(number), "0"]).integer(), number);
+        }
+        assert!(Memory::of(&mut client).field("number_of_cached_scripts") <= 41, "{round}");
+        assert_eq!((0..100).take_while(|number| loads(&mut client, *number)).count(), 41);
+    }
+    client.ask("CLIENT TRACKING ON");
+    for number in 0..1000 {
+        client.ask(&format!("GET {number:010000}"));
+    }
+    assert!((3 * MIB..=4 * MIB).contains(&Memory::of(&mut client).field("mem_held_by_tracking")));
+}
+
+#[test]
+fn many_feeds_get_a_long_string_in_pieces() {
+    let (server, _directory) = start_small();
+    let mut client = server.client();
+    (0..10).for_each(|number| _ = client.ask(&format!("CDC.CREATE feed{number} PREFIX k BEFORE")));
+    ask(&mut client, &["SET", "k", &"v".repeat(150_000)]);
+    client.check("XLEN feed0", ":2\r\n");
+}

@@ -72,7 +72,8 @@ impl Store {
 
     pub(super) fn relay_step(&self) -> Boxed<'_, ()> {
         Box::pin(async move {
-            let mut budget = STEP_BUDGET;
+            let of_each_feed = self.relayed_bytes_max() / self.readers().feeds.len().max(1);
+            let mut budget = Budget { bytes: STEP_BUDGET.bytes.min(of_each_feed), ..STEP_BUDGET };
             loop {
                 match self.relay_within(budget).await {
                     Err(refusal) if is_too_large(&refusal) && budget.count > 1 => budget.count /= 2,

@@ -27,6 +27,7 @@ pub(super) struct Settings {
     string_bytes_max: AtomicUsize,
     sparse_sketch_bytes_max: AtomicUsize,
     feed_bytes_max: AtomicUsize,
+    relayed_bytes_max: AtomicUsize,
     feed_bytes_default: AtomicUsize,
     /// 0 is none.
     pub(super) quota_bytes: AtomicU64,
@@ -40,6 +41,7 @@ impl Settings {
             string_bytes_max: AtomicUsize::new(longest_string(capabilities.max_value_bytes)),
             sparse_sketch_bytes_max: AtomicUsize::new(SPARSE_SKETCH_BYTES_MAX),
             feed_bytes_max: AtomicUsize::new(usize::MAX),
+            relayed_bytes_max: AtomicUsize::new(usize::MAX),
             feed_bytes_default: AtomicUsize::new(usize::MAX),
             quota_bytes: AtomicU64::new(0),
             encoding_limits: DEFAULTS.map(AtomicI64::new),
@@ -55,6 +57,7 @@ impl Clone for Settings {
             string_bytes_max: self.string_bytes_max.load(Ordering::Relaxed).into(),
             sparse_sketch_bytes_max: self.sparse_sketch_bytes_max.load(Ordering::Relaxed).into(),
             feed_bytes_max: self.feed_bytes_max.load(Ordering::Relaxed).into(),
+            relayed_bytes_max: self.relayed_bytes_max.load(Ordering::Relaxed).into(),
             feed_bytes_default: self.feed_bytes_default.load(Ordering::Relaxed).into(),
             quota_bytes: self.quota_bytes.load(Ordering::Relaxed).into(),
             encoding_limits: limits.map(|limit| limit.load(Ordering::Relaxed).into()),
@@ -150,6 +153,16 @@ impl Store {
         };
         let wanted = own.unwrap_or_else(|| share_of(&self.settings.feed_bytes_default));
         wanted.min(share_of(&self.settings.feed_bytes_max))
+    }
+
+    pub(crate) fn relayed_bytes_max(&self) -> usize {
+        self.settings.relayed_bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Bounds the entries that one change gives all [feeds](crate::feeds) together. The relay holds
+    /// three copies of them. A longer string comes in pieces, and a longer element is refused.
+    pub fn set_relayed_bytes_max(&self, bytes: usize) {
+        self.settings.relayed_bytes_max.store(bytes, Ordering::Relaxed);
     }
 
     /// Bounds the entries of all [feeds](crate::feeds) together. Each feed gets an equal share.

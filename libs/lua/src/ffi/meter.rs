@@ -22,7 +22,7 @@ const INSTRUCTIONS_PER_PAUSE: usize = 5000;
 const BYTES_READ_PER_PAUSE: usize = 512 << 20;
 /// The instruction that asks for a smaller block pays for it.
 const COUNTED_BLOCK_BYTES: usize = 4096;
-const HASTE_MAX: u32 = 8;
+const HASTE_MAX: u32 = 10;
 
 /// The work of a state since its last pause.
 #[derive(Default)]

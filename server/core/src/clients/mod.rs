@@ -45,11 +45,17 @@ pub struct Clients {
 }
 
 impl Clients {
-    pub fn new(workers: usize, settings: &Arc<Settings>, limits: &Limits) -> Self {
+    pub fn new(
+        workers: usize,
+        settings: &Arc<Settings>,
+        limits: &Limits,
+        for_tracking: ferrokit_work::Allowance,
+    ) -> Self {
         let table = ClientTable::new(workers, Arc::clone(settings), limits.output_hard_bytes);
         let table = Arc::new(table);
         let pubsub = Arc::new(PubSub::new(limits.subscription_bytes));
-        let tracking = Arc::new(Tracking::new(Arc::clone(&table), Arc::clone(settings)));
+        let tracking =
+            Arc::new(Tracking::new(Arc::clone(&table), Arc::clone(settings), for_tracking));
         let key_events = Arc::new(KeyEvents::new(Arc::clone(&pubsub), Arc::clone(&tracking)));
         Self {
             table,

@@ -42,6 +42,8 @@ pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
     let began = metering::begin(cx);
     let had_room = !cx.reply.has_overflowed();
     let was_stoppable = work::replace_stoppable(entry.is_stoppable());
+    let is_inside_stoppable = was_stoppable && !entry.is_stoppable();
+    let held_before = is_inside_stoppable.then(|| cx.session.client.work.held_bytes());
     let supervised = Supervised::of(cx);
     let mut memory = work::Reservation::default();
     let mut outcome = match entry.handler(admitted) {
@@ -60,6 +62,9 @@ pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
         many_arguments::keep_while_blocked(cx, memory);
     }
     let has_written_nothing = work::replace_stoppable(was_stoppable);
+    if let Some(bytes) = held_before {
+        supervision::stop_after_overdraft(&cx.session.client.work, bytes);
+    }
     let has_failed = outcome.is_err() || cx.reply.has_overflowed();
     // The reads of a run that overflows run again, fewer at a time.
     let runs_again = cx.reply.has_overflowed()

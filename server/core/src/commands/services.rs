@@ -8,7 +8,7 @@ use ferrokit_engine::{Error, Result};
 use ferrokit_module::Module;
 use ferrokit_redis::Store;
 use ferrokit_storage::Host;
-use ferrokit_work::{Share, Urgency};
+use ferrokit_work::{Allowance, Share, Urgency};
 
 use super::builtin;
 use super::registry::Registry;
@@ -30,6 +30,7 @@ use crate::statistics::Statistics;
 use crate::system::Instance;
 use crate::system::pool::Pool;
 use crate::tenants::Catalog;
+use crate::tenants::heaviness::Heaviness;
 
 /// So many large queries of a tenant run at once, for each worker.
 const LARGE_TURNS_PER_WORKER: usize = 2;
@@ -45,6 +46,7 @@ pub struct Services {
     pub scripts: Scripts,
     /// What its clients have reserved of `request-max-memory`.
     pub memory: Arc<Share>,
+    pub(crate) heaviness: Heaviness,
     pub(crate) idle_links: crate::network::outbound::IdleLinks,
     /// `None` for the default tenant.
     pub tenancy: Option<Tenancy>,
@@ -56,6 +58,8 @@ pub struct Shared {
     pub host: Host,
     pub pool: Arc<Pool>,
     pub request_memory: Arc<ferrokit_work::Pool>,
+    script_memory: Arc<ferrokit_work::Pool>,
+    tracking_memory: Arc<ferrokit_work::Pool>,
     pub urgencies: Arc<Urgencies>,
     pub instance: Arc<Instance>,
     pub limits: Limits,
@@ -76,6 +80,13 @@ pub struct Shared {
     pub replica_set: Option<Arc<dyn ReplicaSet>>,
 }
 
+impl Shared {
+    /// The workers that accept connections, and the express worker.
+    pub fn all_workers(&self) -> usize {
+        self.listening.workers() + 1
+    }
+}
+
 /// What the [long commands](super::supervision) of all tenants must not hold up.
 #[derive(Default)]
 pub struct Urgencies {
@@ -87,6 +98,13 @@ pub struct Urgencies {
 /// stays as it is.
 fn gauge_of_budget(settings: Arc<Settings>) -> ferrokit_work::Gauge {
     Box::new(move |wanted| crate::system::room::room_bytes(settings.budget_of_requests()?, wanted))
+}
+
+/// The memory for one kind of table, which each tenant has.
+fn pool_of_tables(settings: &Settings, bytes_max: usize) -> Arc<ferrokit_work::Pool> {
+    let pool = ferrokit_work::Pool::new(0);
+    pool.set_limit(settings.small_part_of_budget().min(bytes_max));
+    pool
 }
 
 impl Deref for Services {
@@ -121,8 +139,10 @@ impl Services {
         registry.configure_modules(&settings);
         let statistics = Arc::new(Statistics::new(workers, registry.entries().len()));
         let shared = Shared {
-            pool: Arc::new(Pool::new(&host.env, workers)),
-            request_memory: ferrokit_work::Pool::new(LARGE_TURNS_PER_WORKER * workers),
+            pool: Arc::new(Pool::new(&host.env, listening.workers())),
+            request_memory: ferrokit_work::Pool::new(LARGE_TURNS_PER_WORKER * listening.workers()),
+            script_memory: pool_of_tables(&settings, crate::scripts::cache::BYTES_MAX),
+            tracking_memory: pool_of_tables(&settings, crate::clients::tracking::TABLE_BYTES_MAX),
             urgencies: Arc::default(),
             instance: Arc::new(Instance::new(&host.env)),
             limits: config.limits,
@@ -171,14 +191,19 @@ impl Services {
         persistence: Persistence,
         tenancy: Option<Tenancy>,
     ) -> Arc<Self> {
-        let workers = shared.listening.workers();
+        let workers = shared.all_workers();
         let pause = Arc::clone(&shared.pause);
+        let for_tracking = Allowance::within(&shared.tracking_memory);
         // The applier runs the scripts that old versions of Redis send.
         let appliers = usize::from(tenancy.is_none());
         let services = Arc::new(Self {
-            clients: Clients { pause, ..Clients::new(workers, &settings, &shared.limits) },
-            scripts: Scripts::new(workers + appliers),
+            clients: Clients {
+                pause,
+                ..Clients::new(workers, &settings, &shared.limits, for_tracking)
+            },
+            scripts: Scripts::new(workers + appliers, Allowance::within(&shared.script_memory)),
             memory: shared.request_memory.new_share(),
+            heaviness: Heaviness::default(),
             idle_links: Default::default(),
             shared,
             settings,
@@ -188,6 +213,20 @@ impl Services {
         });
         services.features.iter().for_each(|feature| feature.attach(&services));
         services
+    }
+
+    /// A tenant that is idle would otherwise keep what others have come to need.
+    pub(crate) fn trim_tables_of_all_tenants(&self) {
+        let is_half_full =
+            |pool: &ferrokit_work::Pool| pool.limit().is_some_and(|all| pool.reserved() > all / 2);
+        if !is_half_full(&self.script_memory) && !is_half_full(&self.tracking_memory) {
+            return;
+        }
+        let tenants = self.awake_tenants.all();
+        for services in tenants.iter().map(|it| &**it).chain([self]) {
+            services.scripts.cache.keep_bounds();
+            services.clients.tracking.keep_bounds();
+        }
     }
 
     /// As HELLO and INFO name it.

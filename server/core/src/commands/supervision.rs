@@ -54,6 +54,14 @@ impl CommandEntry {
     }
 }
 
+/// A command that cannot be stopped gets its memory in any case. The script or transaction that has
+/// called it must not go on like that.
+pub(super) fn stop_after_overdraft(work: &ferrokit_work::Work, held_before: usize) {
+    if work.held_bytes() > held_before && work.is_overdrawn() {
+        ferrokit_work::stop(Stop::NO_MEMORY);
+    }
+}
+
 /// What is known of a call while its handler has the context.
 #[derive(Clone, Copy)]
 pub(super) struct Supervised<'c> {

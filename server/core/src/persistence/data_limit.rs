@@ -9,14 +9,15 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ferrokit_engine::Inventory;
 use ferrokit_engine::eviction::{AccessTable, Budget, Cache, Evictor, Slice, Stop, Tolerance};
+use ferrokit_engine::{Durability, EngineUrl, Inventory};
 use ferrokit_primitives::compiled_once;
 use ferrokit_redis::eviction::{EvictionPolicy, EvictionStep};
 use ferrokit_redis::{Refusal, Tally};
 
 use super::Persistence;
 use crate::system::allocator::allocated_bytes;
+use crate::system::process::system_memory_bytes;
 
 /// Others have their turn after so much of an eviction without an end.
 const SLICE: Duration = Duration::from_micros(500);
@@ -95,11 +96,18 @@ pub(crate) struct DataLimit {
     is_quota: bool,
     /// The engine may not have counted all data yet, so writes that need room wait for that.
     awaits_count: AtomicBool,
+    /// For a tenant, whose view of the engine does not tell.
+    capacity_of_server: Option<u64>,
 }
 
 impl DataLimit {
-    pub(crate) fn of_tenant() -> Self {
-        Self { is_quota: true, awaits_count: AtomicBool::new(true), ..Self::default() }
+    pub(crate) fn of_tenant(capacity_of_server: Option<u64>) -> Self {
+        Self {
+            is_quota: true,
+            awaits_count: AtomicBool::new(true),
+            capacity_of_server,
+            ..Self::default()
+        }
     }
 
     /// Keys evicted so far.
@@ -218,14 +226,34 @@ impl Persistence {
 
     /// The operator may give a feed more than its share. A tenant could evade its quota by that.
     fn limit_feeds(&self) {
-        let bytes = match self.settings.maxmemory.get() {
-            0 => usize::MAX,
-            limit => usize::try_from(limit / FEED_SHARE).unwrap_or(usize::MAX),
+        let maxmemory = Some(self.settings.maxmemory.get()).filter(|bytes| *bytes > 0);
+        let share_of = |bytes: Option<u64>| {
+            bytes.and_then(|bytes| usize::try_from(bytes / FEED_SHARE).ok()).unwrap_or(usize::MAX)
         };
-        match self.data_limit.is_quota {
-            true => self.store().set_feed_bytes_max(bytes),
-            false => self.store().set_feed_bytes_default(bytes),
+        let room = maxmemory.or_else(|| self.capacity_bytes());
+        self.store().set_feed_bytes_default(share_of(room));
+        self.store().set_relayed_bytes_max(self.settings.small_part_of_budget());
+        if self.data_limit.is_quota {
+            self.store().set_feed_bytes_max(share_of(maxmemory));
         }
+    }
+
+    /// The size of what holds the data: the engine's pool, the memory, or the device.
+    pub(super) fn capacity_bytes(&self) -> Option<u64> {
+        if self.data_limit.is_quota {
+            return self.data_limit.capacity_of_server;
+        }
+        let engine = self.engine();
+        let stats = engine.stats();
+        if let Some(room) = engine.as_inventory().and_then(Inventory::room_bytes) {
+            return Some(stats.get("data_bytes")?.saturating_add_signed(room));
+        }
+        let outgrows_memory = stats.get("memory_limit_bytes").is_some();
+        if !outgrows_memory || engine.capabilities().strongest_durability == Durability::Memory {
+            let machine = || Some(system_memory_bytes()).filter(|bytes| *bytes > 0);
+            return self.settings.budget_bytes().or_else(machine);
+        }
+        self.host.fs.device_bytes(EngineUrl::parse(&self.settings.engine_url()).ok()?.path())
     }
 
     /// Where all allocated memory counts against `maxmemory`, resident pages would displace keys.

@@ -51,7 +51,7 @@ impl Persistence {
             demands_durability: self.demands_durability,
             awaits_log: AtomicBool::new(true),
             is_sync_failing: AtomicBool::new(false),
-            data_limit: DataLimit::of_tenant(),
+            data_limit: DataLimit::of_tenant(self.capacity_bytes()),
             engine_health: Arc::clone(&self.engine_health),
             shutdowns: Default::default(),
             archiver: Default::default(),

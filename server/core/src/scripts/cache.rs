@@ -6,12 +6,13 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use ferrokit_lua::{Flags, digest};
 use ferrokit_redis::{Refusal, Result};
+use ferrokit_work::Allowance;
 
 use super::source::{Source, script_flags};
 
-/// At this size the scripts that only EVAL has sent are dropped. Some programs put their arguments
-/// into the text, and never send the same script twice.
-const BYTES_MAX: usize = 256 << 20;
+/// The most bytes of the scripts of all tenants, whatever the budget.
+pub(crate) const BYTES_MAX: usize = 256 << 20;
+const FULL: Refusal = Refusal::text("ERR the cache of scripts is full; use SCRIPT FLUSH");
 
 /// A script of EVAL or SCRIPT LOAD.
 pub struct Script {
@@ -44,53 +45,87 @@ struct Table {
     scripts: HashMap<[u8; 40], Arc<Script>>,
     /// The same scripts. SHA-1 would cost an EVAL ten times as much as this table's hash.
     texts: HashMap<Arc<[u8]>, Arc<Script>>,
-    bytes: usize,
 }
 
 /// The scripts by their digests.
-#[derive(Default)]
-pub struct Cache(RwLock<Table>);
+pub struct Cache {
+    table: RwLock<Table>,
+    memory: Allowance,
+}
 
 impl Cache {
+    pub(crate) fn new(memory: Allowance) -> Self {
+        Self { table: RwLock::default(), memory }
+    }
+
     /// The script with this digest, in any case.
     pub fn get(&self, digest: &[u8]) -> Option<Arc<Script>> {
         let mut digest = <[u8; 40]>::try_from(digest).ok()?;
         digest.make_ascii_lowercase();
-        self.0.read().unwrap_or_else(PoisonError::into_inner).scripts.get(&digest).cloned()
+        self.table.read().unwrap_or_else(PoisonError::into_inner).scripts.get(&digest).cloned()
     }
 
     /// The script with this text.
     pub fn find(&self, text: &[u8]) -> Option<Arc<Script>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).texts.get(text).cloned()
+        self.table.read().unwrap_or_else(PoisonError::into_inner).texts.get(text).cloned()
     }
 
-    pub fn insert(&self, script: Script) -> Result<Arc<Script>> {
-        let mut table = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        let Table { scripts, texts, bytes } = &mut *table;
-        if *bytes + script.bytes() > BYTES_MAX {
-            scripts.retain(|_, script| script.is_pinned.load(Ordering::Relaxed));
-            texts.retain(|_, script| scripts.contains_key(&script.digest));
-            *bytes = scripts.values().map(|script| script.bytes()).sum();
+    /// Without room, it drops the scripts that only EVAL has sent. Some programs put their arguments
+    /// into the text, and never send the same script twice. A script for which even that makes no
+    /// room is not kept.
+    pub fn insert(&self, script: Script) -> Arc<Script> {
+        let script = Arc::new(script);
+        self.keep(&script, &mut self.table.write().unwrap_or_else(PoisonError::into_inner));
+        script
+    }
+
+    /// Keeps a script until SCRIPT FLUSH.
+    pub(crate) fn pin(&self, script: &Arc<Script>) -> Result<()> {
+        let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.keep(script, &mut table).ok_or(FULL)?;
+        kept.is_pinned.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn keep<'t>(&self, script: &Arc<Script>, table: &'t mut Table) -> Option<&'t Script> {
+        if !table.scripts.contains_key(&script.digest) {
+            if !self.memory.has_room_for(script.bytes()) {
+                self.drop_unpinned(table);
+            }
+            if self.memory.has_room_for(script.bytes()) {
+                self.memory.add(script.bytes());
+                table.scripts.insert(script.digest, Arc::clone(script));
+                table.texts.insert(Arc::clone(&script.source.text), Arc::clone(script));
+            }
         }
-        if *bytes + script.bytes() > BYTES_MAX {
-            return Err(Refusal::text("ERR the scripts would be over 256 MiB; use SCRIPT FLUSH"));
+        table.scripts.get(&script.digest).map(Arc::as_ref)
+    }
+
+    fn drop_unpinned(&self, table: &mut Table) {
+        let dropped = table.scripts.extract_if(|_, it| !it.is_pinned.load(Ordering::Relaxed));
+        for (_, script) in dropped {
+            table.texts.remove(&script.source.text);
+            self.memory.subtract(script.bytes());
         }
-        Ok(Arc::clone(scripts.entry(script.digest).or_insert_with(|| {
-            *bytes += script.bytes();
-            let script = Arc::new(script);
-            texts.insert(Arc::clone(&script.source.text), Arc::clone(&script));
-            script
-        })))
+    }
+
+    /// Gives memory up that other tenants have come to need.
+    pub(crate) fn keep_bounds(&self) {
+        if !self.memory.has_room_for(0) {
+            self.drop_unpinned(&mut self.table.write().unwrap_or_else(PoisonError::into_inner));
+        }
     }
 
     pub fn clear(&self) {
-        let table = std::mem::take(&mut *self.0.write().unwrap_or_else(PoisonError::into_inner));
-        crate::system::lazy_free::end(table.bytes, move || drop(table));
+        let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
+        let bytes = self.memory.bytes();
+        self.memory.subtract(bytes);
+        crate::system::lazy_free::free(std::mem::take(&mut *table), bytes);
     }
 
     /// The number of scripts, and their bytes.
     pub(crate) fn size(&self) -> (usize, u64) {
-        let table = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        (table.scripts.len(), table.bytes as u64)
+        let table = self.table.read().unwrap_or_else(PoisonError::into_inner);
+        (table.scripts.len(), self.memory.bytes() as u64)
     }
 }

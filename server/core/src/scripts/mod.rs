@@ -4,7 +4,7 @@
 //! libraries. EXEC keeps that right until its commit, and holds all keys meanwhile. The holder of
 //! one of those two never waits for another transaction.
 
-mod cache;
+pub(crate) mod cache;
 mod libraries;
 mod outbox;
 mod pool;
@@ -44,9 +44,9 @@ impl Scripts {
         texts + self.pool.bytes() + self.pool.sandbox_bytes()
     }
 
-    pub fn new(workers: usize) -> Self {
+    pub fn new(workers: usize, memory: ferrokit_work::Allowance) -> Self {
         Self {
-            cache: cache::Cache::default(),
+            cache: cache::Cache::new(memory),
             libraries: ArcSwap::default(),
             changing: Arc::default(),
             pool: pool::Pool::new(workers),

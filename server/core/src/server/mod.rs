@@ -116,7 +116,11 @@ impl Server {
             let stopped = Arc::clone(&stop);
             let body =
                 Box::new(move || workers::run(services, placement, index, arrivals, stopped));
-            let spawned = host.env.spawner.spawn(&format!("ferrokit-worker-{index}"), body);
+            let name = match index < workers {
+                true => format!("ferrokit-worker-{index}"),
+                false => "ferrokit-express".to_owned(),
+            };
+            let spawned = host.env.spawner.spawn(&name, body);
             server.workers.push((spawned.map_err(|error| Error::io("server.start", error))?, stop));
         }
         server.metrics =
@@ -180,9 +184,9 @@ impl Server {
         u16::try_from(self.services.settings.port.get()).unwrap_or(0)
     }
 
-    /// The number of worker threads.
+    /// The number of worker threads, without the express one.
     pub fn workers(&self) -> usize {
-        self.workers.len()
+        self.services.listening.workers()
     }
 
     /// Completes when a client has sent SHUTDOWN, or a worker cannot continue.

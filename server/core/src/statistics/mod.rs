@@ -37,7 +37,8 @@ pub(crate) use thread_time::thread_time;
 /// The statistics of a server.
 #[derive(Default)]
 pub struct Statistics {
-    /// One for each worker, and a last one for the thread that applies a primary's changes.
+    /// One for each worker, of which the express one is the last. A further one is for the thread
+    /// that applies a primary's changes.
     pub workers: Box<[WorkerStats]>,
     pub(crate) slow_log: SlowLog,
     pub(crate) large_requests: SlowLog,
@@ -51,6 +52,10 @@ impl Statistics {
     pub fn new(workers: usize, commands: usize) -> Self {
         let workers = (0..=workers).map(|_| WorkerStats::new(commands)).collect();
         Self { workers, ..Self::default() }
+    }
+
+    pub(crate) fn of_express_worker(&self) -> &WorkerStats {
+        &self.workers[self.applier_index() - 1]
     }
 
     pub(crate) fn applier_index(&self) -> usize {

@@ -11,6 +11,8 @@ pub(crate) mod process;
 mod quiet;
 pub(crate) mod room;
 pub mod rounds;
+#[cfg_attr(target_os = "linux", expect(unsafe_code, reason = "system calls that rustix lacks"))]
+pub(crate) mod time_slice;
 
 use std::pin::Pin;
 

@@ -11,11 +11,13 @@ use super::fair_share::{FairShare, TenantShare};
 use super::hot_keys::HotKeys;
 use crate::commands::Services;
 use crate::statistics::counters::WorkerStats;
+use crate::tenants::heaviness::TimeTaken;
 
 pub(crate) struct Desk {
     pub services: Arc<Services>,
     pub(super) hot_keys: HotKeys,
     pub(super) share: Rc<TenantShare>,
+    pub(super) time_taken: TimeTaken,
     worker: usize,
 }
 
@@ -46,7 +48,13 @@ impl Desks {
     pub(crate) fn new(server: &Arc<Services>, worker: usize, fair_share: &FairShare) -> Self {
         let services = Arc::clone(server);
         let share = Rc::clone(&fair_share.of_server);
-        let of_server = Rc::new(Desk { services, hot_keys: HotKeys::default(), share, worker });
+        let of_server = Rc::new(Desk {
+            services,
+            hot_keys: HotKeys::default(),
+            share,
+            time_taken: TimeTaken::default(),
+            worker,
+        });
         Self { of_server, of_tenants: RefCell::default() }
     }
 
@@ -66,6 +74,7 @@ impl Desks {
             services: Arc::clone(services),
             hot_keys: self.of_server.hot_keys.with_same_rounds(),
             share: Rc::default(),
+            time_taken: TimeTaken::default(),
             worker: self.of_server.worker,
         });
         desks.insert(address, Rc::downgrade(&desk));

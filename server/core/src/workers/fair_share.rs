@@ -58,6 +58,8 @@ pub(crate) struct Turn {
     counted_until: Duration,
     /// Time taken since it was last queued.
     cost: Duration,
+    /// Time taken since the end of its last batch, in nanoseconds.
+    unbilled_nanos: u32,
     /// Time taken beyond the fair share.
     debt: Duration,
     /// Debt was last reduced at this time.
@@ -148,6 +150,12 @@ impl Turn {
         self.cost
     }
 
+    /// The time taken since the last call, that of the socket included.
+    #[inline]
+    pub(crate) fn take_unbilled(&mut self) -> Duration {
+        Duration::from_nanos(std::mem::take(&mut self.unbilled_nanos).into())
+    }
+
     pub(crate) fn is_over(&self) -> bool {
         self.is_over
     }
@@ -163,6 +171,8 @@ impl Turn {
     #[inline]
     pub(crate) fn charge(&mut self, had: Duration) {
         self.cost += had;
+        let nanos = u32::try_from(had.as_nanos()).unwrap_or(u32::MAX);
+        self.unbilled_nanos = self.unbilled_nanos.saturating_add(nanos);
         // A single overrun is ignored: the system may have taken the processor from the thread.
         self.debt = (self.debt + had.min(TURN_TIME)).min(DEBT_MAX);
     }

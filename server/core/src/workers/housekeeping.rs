@@ -38,6 +38,7 @@ pub(super) async fn run_housekeeping(worker: Rc<Worker>) {
         if worker.index == 0 {
             services.instance.quiet.wake();
             services.request_memory.read_gauge();
+            services.trim_tables_of_all_tenants();
             services.features.iter().for_each(|feature| feature.tick());
             services.persistence.sync_if_due().await;
             services.persistence.probe_engine().await;

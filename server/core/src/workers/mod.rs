@@ -19,11 +19,13 @@
 //! | `desk` | what the connections of one tenant share |
 //! | `fair_share`, `tenant_shares` | how the connections of a worker share its time; how tenants do |
 //! | `placement`, `scaling`, `load_meter` | which worker serves a connection; how many serve; their load |
+//! | `express` | the further worker that light tenants get beside heavy ones |
 
 mod accepting;
 mod batch;
 mod connection;
 mod desk;
+mod express;
 mod fair_share;
 mod hot_keys;
 mod housekeeping;
@@ -41,12 +43,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use ferrokit_engine::block_on;
 use tokio::runtime::Runtime;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 
 use self::accepting::{accept_from, accept_inner};
-use self::desk::Desks;
+use self::desk::{Desk, Desks};
+use self::express::TimeSlices;
 use self::fair_share::FairShare;
 use self::housekeeping::{run_expiry, run_housekeeping};
 use self::load_meter::{LoadMeter, Work};
@@ -76,6 +80,7 @@ pub(crate) struct Worker {
     pub(crate) incoming: Incoming,
     pub(crate) outgoing: Outgoing,
     pub(crate) placement: Arc<Placement>,
+    time_slices: TimeSlices,
 }
 
 impl Worker {
@@ -95,6 +100,7 @@ impl Worker {
             has_reactor: Reactor::current().is_some(),
             socket_ring,
             placement,
+            time_slices: TimeSlices::default(),
         })
     }
 
@@ -106,6 +112,19 @@ impl Worker {
     fn note_input(&self, bytes: usize) {
         self.stats().input_bytes.add(bytes as u64);
         self.services.instance.quiet.note_input();
+    }
+
+    /// Follows each piece of a tenant's work.
+    #[inline]
+    fn note_time_taken(&self, desk: &Desk, time: Duration, now: Duration) {
+        if desk.time_taken.add(time, now) {
+            self.placement.express.note_heavy(&desk.services.heaviness, now);
+        }
+        self.time_slices.end_if_used_up(now);
+    }
+
+    fn is_express(&self) -> bool {
+        self.index == self.placement.express_index()
     }
 
     /// Updates the memory that a client uses, which may cut off the heaviest clients.
@@ -127,6 +146,8 @@ impl Worker {
         if let Some(load) = meter.count(began, now, &self.work, self.placement.is_spread()) {
             self.placement.report(self.index, now, load);
         }
+        self.time_slices.follow(self.placement.express.is_in_use(now), self.is_express());
+        self.time_slices.end_if_used_up(now);
         outcome
     }
 }
@@ -139,6 +160,9 @@ pub(crate) fn run(
     arrivals: Arrivals,
     stop: Arc<Notify>,
 ) {
+    if index == placement.express_index() && !await_need(&placement, &stop) {
+        return;
+    }
     let _recycling = Recycling::begin();
     // Blocking threads only free memory, for which one is enough.
     let mut builder = tokio::runtime::Builder::new_current_thread();
@@ -189,6 +213,18 @@ pub(crate) fn run(
     }
 }
 
+/// Most servers never need the express worker, so it takes no runtime and no rings before it is.
+/// Returns `false` if the server stops first.
+fn await_need(placement: &Placement, stop: &Notify) -> bool {
+    block_on(async {
+        tokio::select! {
+            biased;
+            () = placement.express.needed() => true,
+            () = stop.notified() => false,
+        }
+    })
+}
+
 /// Runs rounds until one is ready, and sleeps in the reactor between them.
 ///
 /// tokio cannot share a wait with a ring. So a second thread waits in the runtime, and wakes the
@@ -233,7 +269,7 @@ async fn serve(worker: Rc<Worker>, arrivals: Arrivals, stop: Arc<Notify>) {
     loop {
         tokio::select! {
             () = stop.notified() => break,
-            listeners = worker.services.listening.next(worker.index) => {
+            listeners = worker.services.listening.next(worker.index), if !worker.is_express() => {
                 accepting.iter().for_each(JoinHandle::abort);
                 accepting = accept_from(listeners, &worker);
             }

@@ -17,6 +17,8 @@ use tokio::task::yield_now;
 
 use super::accepting::connect;
 use super::load_meter::WINDOW;
+use super::placement::Seat;
+use super::scaling::Load;
 use super::*;
 use crate::commands::seams::Assembly;
 use crate::configuration::config::Config;
@@ -25,6 +27,7 @@ use crate::network::reactor::Then;
 use crate::network::tcp;
 use crate::network::transport::{Detached, PlainSocket, Transport};
 use crate::persistence::opening::Opening;
+use crate::tenants::heaviness::{HEAVY_TIME, Heaviness};
 
 /// Counts the readings of the monotonic time, and can let time pass with each.
 struct TickingClock {
@@ -208,11 +211,34 @@ fn busy_connections_gather_spread_after_a_block_and_gather_again() {
 fn no_connection_moves_to_a_blocked_worker() {
     let rig = Rig::new(&[]);
     let placement = &rig.workers[0].placement;
-    let mut seat = crate::workers::placement::Seat::Number(0);
+    let tenant = Heaviness::default();
+    let mut seat = Seat::Number(0);
     placement.begin_round(1, Duration::ZERO);
-    assert_eq!(placement.destination(&mut seat, 0, WINDOW), None);
+    assert_eq!(placement.destination(&mut seat, &tenant, 0, WINDOW), None);
     placement.end_round(1);
-    assert_eq!(placement.destination(&mut seat, 0, WINDOW), Some(1));
+    assert_eq!(placement.destination(&mut seat, &tenant, 0, WINDOW), Some(1));
+}
+
+#[test]
+fn light_tenants_get_the_express_worker_while_one_is_heavy_and_as_far_as_it_has_room() {
+    const EXPRESS: usize = 1;
+    const MOVES: usize = express::MOVES_PER_WINDOW as usize;
+    let (placement, _arrivals) = Placement::new(1);
+    let [heavy, light] = [(); 2].map(|()| Heaviness::default());
+    let moves = |tenant, from, now| {
+        let moved = |_| placement.destination(&mut Seat::Number(0), tenant, from, now);
+        (0..100).filter_map(moved).inspect(|there| assert_ne!(*there, from)).count()
+    };
+    let report = |busy| placement.report(EXPRESS, WINDOW, Load { busy, ..Load::default() });
+    assert_eq!(moves(&light, 0, WINDOW), 0);
+    placement.express.note_heavy(&heavy, WINDOW);
+    assert_eq!([moves(&heavy, 0, WINDOW), moves(&heavy, EXPRESS, WINDOW)], [0, 100]);
+    assert_eq!([moves(&light, 0, WINDOW), moves(&light, EXPRESS, WINDOW)], [MOVES, 0]);
+    for (busy, coming, going) in [(0.1, MOVES, 0), (0.5, 0, 0), (0.9, 0, MOVES)] {
+        report(busy);
+        assert_eq!([moves(&light, 0, WINDOW), moves(&light, EXPRESS, WINDOW)], [coming, going]);
+    }
+    assert_eq!(moves(&light, EXPRESS, WINDOW + HEAVY_TIME), 100);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use ferrokit_storage::sim::CrashMode;
 
 use super::proxy::Proxy;
 use super::{HYBRIDLOG, LSM, Node};
-use crate::support::{Value, request};
+use crate::support::{Value, request, until};
 
 const UNLOGGED: [(&str, &str); 2] = [("appendonly", "no"), ("save", "")];
 
@@ -43,6 +43,38 @@ fn a_full_device_stops_no_full_sync_that_relieves_it() {
     relief.ask("FLUSHALL");
     full.ask(&format!("REPLICAOF 127.0.0.1 {}", relief.port()));
     full.wait_until("no keys", || full.ask("DBSIZE") == Value::Integer(0));
+}
+
+#[test]
+fn a_full_device_takes_the_backlog_of_an_absent_replica() {
+    let primary = Node::on(HYBRIDLOG);
+    let link = Proxy::to(primary.port());
+    let replica = Node::replica_of(link.port, HYBRIDLOG);
+    link.lead_to(0);
+    primary.wait_for("connected_slaves", "0");
+    primary.machine.set_capacity_bytes(primary.machine.used_bytes() + (24 << 20));
+    let mut client = primary.client();
+    let set = format!("SET key {}", "v".repeat(16 << 10));
+    // The log of these writes is twice as large as the device.
+    for _ in 0..3000 {
+        until("the write is taken", || !matches!(client.ask(&set), Value::Error(_)));
+    }
+    link.lead_to(primary.port());
+    replica.expect_same_as(&primary);
+}
+
+#[test]
+fn a_feed_without_a_limit_gets_a_quarter_of_the_device_or_of_the_memory() {
+    for (engine, bytes) in [(HYBRIDLOG, 16 << 20), (LSM, 16 << 20), ("memory:", 64 << 20)] {
+        let mut node = Node::with(engine, &[("memory-budget", "256mb")]);
+        node.machine.set_capacity_bytes(64 << 20);
+        node.crash(CrashMode::KeepAll);
+        node.start();
+        node.ask("CDC.CREATE feed");
+        let info = node.ask("CDC.INFO feed");
+        let limit = info.array().chunks(2).find(|pair| pair[0].text() == "maxbytes").unwrap();
+        assert_eq!(limit[1].integer(), bytes, "{engine}");
+    }
 }
 
 #[test]

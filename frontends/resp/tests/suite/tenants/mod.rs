@@ -2,6 +2,7 @@
 
 #![expect(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests, on real files")]
 
+mod express;
 mod isolation;
 mod lifecycle;
 mod logins;

@@ -192,3 +192,58 @@ fn a_tenant_ends_only_its_own_commands_and_a_drop_ends_all() {
     operator.check("TENANT DROP shop", OK);
     until("it has ended", || running(&mut operator, "id").is_empty());
 }
+
+#[test]
+#[cfg(all(feature = "search", feature = "vector-sets"))]
+fn the_limits_of_indexes_cursors_and_caches_hold_for_all_tenants_together() {
+    const MIB: u64 = 1 << 20;
+    let directory = Directory::new();
+    let engine = format!("hybridlog:{}", directory.path());
+    let limits = ["--search-max-memory", "4mb", "--vset-max-memory", "2mb"];
+    let server = ChildServer::start(&[&["--engine", &engine], &limits[..]].concat());
+    let mut operator = server.client();
+    let mut tenants = ["a", "b", "c", "d"].map(|name| add_tenant(&mut operator, name, ""));
+    let vector = |number: usize| format!("{number:04}").repeat(4096);
+    for tenant in &mut tenants {
+        tenant.ask("FT.CREATE i SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 4096 DISTANCE_METRIC L2");
+        for number in 0..100 {
+            ask(tenant, &["HSET", &number.to_string(), "v", &vector(number)]);
+            let name = number.to_string();
+            ask(tenant, &["VADD", "set", "FP32", &vector(number), &name, "NOQUANT", "EF", "1"]);
+        }
+        tenant.ask("FT.SEARCH i * NOCONTENT");
+    }
+    let mut held = |name| info_field(&mut operator, name).parse::<u64>().unwrap();
+    until("the indexes and the caches have shrunk", || {
+        held("mem_held_by_search") <= 5 * MIB && held("mem_held_by_vectorset") <= 3 * MIB
+    });
+    let aggregate = "FT.AGGREGATE i * LOAD 1 @v SORTBY 2 @v ASC MAX 100 WITHCURSOR COUNT 1";
+    let cursors = tenants.each_mut().map(|tenant| {
+        (0..100).take_while(|_| !matches!(tenant.ask(aggregate), Value::Error(_))).count()
+    });
+    assert_eq!(cursors, [10, 5, 3, 2], "each has 1.6 MB, and all have 16 MiB or an equal part");
+}
+
+#[test]
+fn an_idle_tenant_gives_up_scripts_when_another_needs_the_memory() {
+    let server = ChildServer::start(&["--engine", "memory:", "--memory-budget", "64mb"]);
+    let mut operator = server.client();
+    let [mut idle, mut busy] = ["idle", "busy"].map(|name| add_tenant(&mut operator, name, ""));
+    let script = |number: usize| format!("return {number} --{}", "x".repeat(100_000));
+    (0..26).for_each(|number| _ = ask(&mut idle, &["EVAL", &script(number), "0"]));
+    assert_eq!(info_field(&mut idle, "number_of_cached_scripts"), "26");
+    for number in 0..20 {
+        let mut load = || ask(&mut busy, &["SCRIPT", "LOAD", &script(number)]);
+        until("the script is kept", || !matches!(load(), Value::Error(_)));
+    }
+}
+
+#[test]
+fn a_feed_of_a_tenant_without_a_quota_has_the_limit_of_the_servers_feeds() {
+    let directory = Directory::new();
+    let engine = format!("logmap:{}", directory.path());
+    let server = ChildServer::start(&["--engine", &engine, "--memory-budget", "64mb"]);
+    let mut tenant = add_tenant(&mut server.client(), "tenant", "");
+    tenant.ask("CDC.CREATE feed");
+    assert_eq!(field(&tenant.ask("CDC.INFO feed"), "maxbytes").integer(), 16 << 20);
+}

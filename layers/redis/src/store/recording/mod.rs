@@ -237,7 +237,8 @@ impl Store {
     /// them into one batch.
     pub(crate) fn change_bytes_max(&self, feeds: usize) -> usize {
         let limits = self.engine().capabilities();
-        limits.max_value_bytes.min(limits.max_batch_bytes) / 2 / feeds.max(1)
+        let batch_bytes = limits.max_value_bytes.min(limits.max_batch_bytes) / 2;
+        batch_bytes.min(self.relayed_bytes_max()) / feeds.max(1)
     }
 
     /// The most bytes of a string in such a change. It may have the old string too.

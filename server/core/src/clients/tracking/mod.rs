@@ -6,7 +6,7 @@
 //! right after its reply.
 //!
 //! # Bounds
-//! The table holds at most `tracking-table-max-keys` keys and [`TABLE_BYTES_MAX`]. Beyond that,
+//! The table holds at most `tracking-table-max-keys` keys, and its allowance of memory. Beyond that,
 //! keys are dropped and their clients get an invalidation.
 //!
 //! Lock order: `tracking`, then a shard of the table. Otherwise `tracking`, a shard, `clients` and
@@ -21,6 +21,7 @@ use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::KeyspaceId;
 use ferrokit_redis::WriteStamp;
+use ferrokit_work::Allowance;
 
 use self::prefixes::Prefixes;
 use super::client::{Client, ClientFlags, Recipient};
@@ -31,8 +32,12 @@ use crate::system::lock;
 
 /// Shards of the table; a power of two.
 const SHARDS: usize = 64;
-/// The most memory of the table, as estimated by [`entry_bytes`].
-const TABLE_BYTES_MAX: usize = 512 << 20;
+/// The most memory of the tables of all tenants, whatever the budget.
+pub(crate) const TABLE_BYTES_MAX: usize = 512 << 20;
+/// A reader of a key, in a list that may be half empty.
+const READER_BYTES: usize = 16;
+/// From so many readers of a key on, those that have left are dropped whenever their number doubles.
+const PRUNED_READERS_MIN: usize = 8;
 /// Keys that are dropped at a time when there are too many.
 const FORGOTTEN_AT_ONCE: usize = 100;
 
@@ -92,7 +97,7 @@ pub struct Tracking {
     keys: AtomicUsize,
     /// Pairs of a key and a client.
     items: AtomicUsize,
-    bytes: AtomicUsize,
+    memory: Allowance,
     prefixes: Prefixes,
     /// All clients with tracking on, in either mode.
     tracking: Mutex<HashMap<u64, Arc<Client>>>,
@@ -102,17 +107,17 @@ pub struct Tracking {
 
 /// The estimated size of a key in the table.
 fn entry_bytes(key: &[u8]) -> usize {
-    key.len() + 96
+    key.len() + 112
 }
 
 impl Tracking {
-    pub fn new(clients: Arc<ClientTable>, settings: Arc<Settings>) -> Self {
+    pub fn new(clients: Arc<ClientTable>, settings: Arc<Settings>, memory: Allowance) -> Self {
         Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             hasher: RandomState::new(),
             keys: AtomicUsize::new(0),
             items: AtomicUsize::new(0),
-            bytes: AtomicUsize::new(0),
+            memory,
             prefixes: Prefixes::default(),
             tracking: Mutex::default(),
             clients,
@@ -156,6 +161,10 @@ impl Tracking {
         self.items.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.memory.bytes()
+    }
+
     pub fn prefixes(&self) -> usize {
         self.prefixes.count()
     }
@@ -167,18 +176,26 @@ impl Tracking {
     /// Records that a client is about to read a key.
     pub(crate) fn remember(&self, key: &[u8], client: u64) {
         let shard = self.shard_of(key);
+        let mut count = 1;
         {
             let mut table = lock(&self.shards[shard]);
             match table.get_mut(key) {
                 Some(readers) if readers.contains(&client) => return,
-                Some(readers) => readers.push(client),
+                Some(readers) => {
+                    readers.push(client);
+                    count = readers.len();
+                }
                 None => {
                     table.insert(key.into(), vec![client]);
                     self.keys.fetch_add(1, Ordering::Relaxed);
-                    self.bytes.fetch_add(entry_bytes(key), Ordering::Relaxed);
+                    self.memory.add(entry_bytes(key));
                 }
             }
             self.items.fetch_add(1, Ordering::Relaxed);
+            self.memory.add(READER_BYTES);
+        }
+        if count >= PRUNED_READERS_MIN && count.is_power_of_two() {
+            self.prune_readers(key, shard);
         }
         // The fence comes before the read. A change that the read does not see will find the key in
         // the table.
@@ -189,9 +206,21 @@ impl Tracking {
         }
     }
 
+    fn prune_readers(&self, key: &[u8], shard: usize) {
+        let tracking = lock(&self.tracking);
+        if let Some(readers) = lock(&self.shards[shard]).get_mut(key) {
+            self.forget_items(readers.extract_if(.., |id| !tracking.contains_key(id)).count());
+        }
+    }
+
+    fn forget_items(&self, count: usize) {
+        self.items.fetch_sub(count, Ordering::Relaxed);
+        self.memory.subtract(count * READER_BYTES);
+    }
+
     fn has_too_many(&self) -> bool {
         let max = usize::try_from(self.settings.tracking_table_max_keys.get()).unwrap_or(0);
-        (max > 0 && self.keys() > max) || self.bytes.load(Ordering::Relaxed) > TABLE_BYTES_MAX
+        (max > 0 && self.keys() > max) || !self.memory.has_room_for(0)
     }
 
     /// Drops keys while there are too many, at most `count`, beginning with the shard `first`.
@@ -262,9 +291,9 @@ impl Tracking {
         if readers.is_empty() {
             table.remove(key);
             self.keys.fetch_sub(1, Ordering::Relaxed);
-            self.bytes.fetch_sub(entry_bytes(key), Ordering::Relaxed);
+            self.memory.subtract(entry_bytes(key));
         }
-        self.items.fetch_sub(taken.len(), Ordering::Relaxed);
+        self.forget_items(taken.len());
         taken
     }
 
@@ -287,8 +316,8 @@ impl Tracking {
             let items = table.values().map(Vec::len).sum();
             let bytes = table.keys().map(|key| entry_bytes(key)).sum();
             self.keys.fetch_sub(table.len(), Ordering::Relaxed);
-            self.items.fetch_sub(items, Ordering::Relaxed);
-            self.bytes.fetch_sub(bytes, Ordering::Relaxed);
+            self.forget_items(items);
+            self.memory.subtract(bytes);
         }
     }
 

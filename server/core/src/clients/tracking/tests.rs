@@ -15,7 +15,8 @@ fn fixture(keys_max: &str) -> Fixture {
     let settings = Arc::new(Settings::default());
     settings.set("tracking-table-max-keys", keys_max).unwrap();
     let clients = Arc::new(ClientTable::new(1, Arc::clone(&settings), 1 << 30));
-    Fixture { tracking: Tracking::new(Arc::clone(&clients), settings), clients }
+    let memory = Allowance::within(&ferrokit_work::Pool::new(0));
+    Fixture { tracking: Tracking::new(Arc::clone(&clients), settings, memory), clients }
 }
 
 impl Fixture {
@@ -57,7 +58,22 @@ fn the_table_keeps_its_bounds_and_dropped_keys_are_invalidated() {
     forgotten.dedup();
     assert_eq!(forgotten.len(), 100);
     assert_eq!((fixture.tracking.keys(), fixture.tracking.items()), (0, 0));
-    assert_eq!(fixture.tracking.bytes.load(Ordering::Relaxed), 0);
+    assert_eq!(fixture.tracking.bytes(), 0);
+}
+
+#[test]
+fn readers_that_have_left_do_not_pile_up() {
+    let fixture = fixture("0");
+    let staying = fixture.tracker();
+    fixture.tracking.remember(b"key", staying.id);
+    for _ in 0..100 {
+        let leaving = fixture.tracker();
+        fixture.tracking.remember(b"key", leaving.id);
+        fixture.tracking.remove(&leaving);
+    }
+    assert!(fixture.tracking.items() < PRUNED_READERS_MIN);
+    fixture.tracking.modified(b"key", 0);
+    assert_eq!((told(&staying).len(), fixture.tracking.bytes()), (1, 0));
 }
 
 #[test]
@@ -71,7 +87,7 @@ fn without_tracking_clients_the_table_is_empty() {
     assert_eq!(fixture.tracking.keys(), 1);
     fixture.tracking.remove(&other);
     assert_eq!((fixture.tracking.keys(), fixture.tracking.items()), (0, 0));
-    assert_eq!(fixture.tracking.bytes.load(Ordering::Relaxed), 0);
+    assert_eq!(fixture.tracking.bytes(), 0);
 }
 
 #[test]

@@ -27,6 +27,7 @@ pub trait Program {
 pub struct Assembly {
     pub host: Host,
     pub settings: Arc<Settings>,
+    /// The express worker included.
     pub workers: usize,
     /// False in a tool that only runs commands on a store.
     pub is_listening: bool,
@@ -44,12 +45,12 @@ pub struct Assembly {
 }
 
 impl Assembly {
-    /// The core alone.
+    /// The core alone, with so many workers that accept connections.
     pub fn new(host: &Host, settings: &Arc<Settings>, workers: usize) -> Self {
         Self {
             host: host.clone(),
             settings: Arc::clone(settings),
-            workers,
+            workers: workers + 1,
             is_listening: false,
             has_free_port: false,
             pause: Arc::default(),

@@ -32,7 +32,7 @@ impl Services {
             jobs.extend(its_jobs);
         }
         configure(&own_modules, &settings);
-        let workers = self.listening.workers();
+        let workers = self.all_workers();
         let statistics = Arc::new(Statistics::new(workers, self.registry.entries().len()));
         let persistence = self
             .persistence

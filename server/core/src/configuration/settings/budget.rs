@@ -14,6 +14,8 @@ const ENGINE_PARTS: u64 = 2;
 const PROGRAM_BYTES: u64 = 48 << 20;
 /// Files that were written with any default sizes open with this much memory.
 const ADOPTING_BYTES_MIN: u64 = 32 << 20;
+/// What is bounded without a parameter of its own gets one part in so many.
+const SMALL_PARTS: u64 = 16;
 /// A tool may run beside a server, within the same limit.
 const TOOL_PARTS: u64 = 16;
 
@@ -21,6 +23,12 @@ impl Settings {
     /// `None` for a server within another program, unless that has set a budget.
     pub fn budget_bytes(&self) -> Option<u64> {
         Some(self.memory_budget.get()).filter(|bytes| *bytes != 0)
+    }
+
+    /// The most bytes of the scripts, of the tracked keys, and of the changes that feeds take at once.
+    pub(crate) fn small_part_of_budget(&self) -> usize {
+        let bytes = self.budget_bytes().and_then(|bytes| usize::try_from(bytes / SMALL_PARTS).ok());
+        bytes.unwrap_or(usize::MAX)
     }
 
     /// Makes all memory of the process the budget, unless one was given. A program that is only a

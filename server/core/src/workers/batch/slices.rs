@@ -68,6 +68,7 @@ async fn run_rest(
         let now = desk.services.monotonic();
         let time = now.saturating_sub(slice.get().began);
         worker.fair_share.tenants.charge(&desk.share, time, now);
+        worker.note_time_taken(desk, time, now);
         if let Some(tenant) = desk.services.tenant() {
             tenant.usage.add(&Work { commands: 0, request_bytes: 0, reply_bytes: 0, time }, false);
         }

@@ -190,8 +190,9 @@ impl Connection {
             };
             let worker = &self.worker;
             let now = self.state.session.meter.seen();
+            let tenant = &self.desk.services.heaviness;
             if let Some(there) =
-                worker.placement.destination(&mut self.state.seat, worker.index, now)
+                worker.placement.destination(&mut self.state.seat, tenant, worker.index, now)
             {
                 if self.send_before_move().await {
                     self.return_workspace(needed);
@@ -449,7 +450,9 @@ impl Connection {
         // Each connection begins in the default tenant, which does not compete for that reason.
         let is_login = session.is_leaving_tenant() && desk.services.tenancy.is_none();
         if !is_login {
-            worker.fair_share.tenants.charge(&desk.share, time, session.meter.seen());
+            let now = session.meter.seen();
+            worker.fair_share.tenants.charge(&desk.share, time, now);
+            worker.note_time_taken(desk, self.turn.take_unbilled(), now);
         }
         let streamed_bytes = session.streamed_bytes();
         if let Some(membership) = &mut session.membership {

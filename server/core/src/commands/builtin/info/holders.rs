@@ -48,6 +48,7 @@ fn holders(server: &Services, process: ProcessMemory) -> BTreeMap<&'static str, 
 
 fn of_tenant(services: &Services, add: &mut impl FnMut(&'static str, u64)) {
     add("clients", services.clients.table.unreserved_bytes() as u64);
+    add("tracking", services.clients.tracking.bytes() as u64);
     add("scripts", services.scripts.kept_bytes());
     add("collections", services.store().resident_bytes() as u64);
     for module in &services.registry.modules {

@@ -76,6 +76,7 @@ pub(super) fn stats(cx: &Context<'_>, out: &mut Text) {
         ("batched_commands", sum(cx, |it| &it.batched_commands)),
         ("batched_writes", sum(cx, |it| &it.batched_writes)),
         ("read_aheads", sum(cx, |it| &it.read_aheads)),
+        ("express_commands", cx.services.statistics.of_express_worker().commands.get()),
     ] {
         out.field(name, value);
     }

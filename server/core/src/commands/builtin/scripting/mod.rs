@@ -4,7 +4,6 @@ mod attempt;
 mod execution;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use ferrokit_lua::Entry;
 use ferrokit_module::Arity::{AtLeast, Exactly};
@@ -183,12 +182,12 @@ async fn compile(cx: &Context<'_>, text: &[u8]) -> Result<Arc<Script>, Refusal> 
     let compiled = lease.interpreter.compile(script.source.chunk());
     lease.give_back();
     compiled.map_err(refusal)?;
-    scripts.cache.insert(script)
+    Ok(scripts.cache.insert(script))
 }
 
 async fn load(cx: &mut Context<'_>) -> Outcome {
     let script = compile(cx, cx.args.at(2)).await?;
-    script.is_pinned.store(true, Ordering::Relaxed);
+    cx.services.scripts.cache.pin(&script)?;
     cx.reply.bulk(&script.digest);
     Ok(())
 }
