@@ -264,17 +264,22 @@ impl Journal {
         let mut encoder = Encoder::default();
         let mut head = Head::default();
         let mut long_values = Vec::new();
-        let mut changes = changes.peekable();
-        while let Some(change) = changes.next() {
+        let mut add = |change: Change<'c>, is_last: bool| {
             frees_space &= change.frees_space();
-            let (key, value) = encoder.encode(change, changes.peek().is_none(), &mut head);
+            let (key, value) = encoder.encode(change, is_last, &mut head);
             record.extend_from_slice(head.as_bytes());
             record.extend_from_slice(key);
             match value.len() {
                 ..UNCOPIED_BYTES_MIN => record.extend_from_slice(value),
                 _ => long_values.push((record.len(), value)),
             }
-        }
+        };
+        // Unlike a loop, `reduce` takes no call for each change of a chain of iterators.
+        let last = changes.reduce(|change, next| {
+            add(change, false);
+            next
+        });
+        last.into_iter().for_each(|change| add(change, true));
         let ticket = match long_values.is_empty() {
             true => self.append_record(&[&record], frees_space, logging)?,
             false => {
