@@ -146,7 +146,7 @@ fn a_script_cannot_overdraw_by_commands_that_run_to_their_end() {
 }
 
 #[test]
-fn scripts_and_tracked_keys_stay_within_their_part_of_the_budget() {
+fn scripts_libraries_and_tracked_keys_stay_within_their_part_of_the_budget() {
     let (server, _directory) = start_small();
     let mut client = server.client();
     let script = |number: i64| format!("return {number} --{}", "x".repeat(100_000));
@@ -161,6 +161,12 @@ fn scripts_and_tracked_keys_stay_within_their_part_of_the_budget() {
         assert!(Memory::of(&mut client).field("number_of_cached_scripts") <= 41, "{round}");
         assert_eq!((0..100).take_while(|number| loads(&mut client, *number)).count(), 41);
     }
+    let library = |number| {
+        let function = format!("redis.register_function('f{number}', function() end)");
+        format!("#!lua name=l{number}\n{function} --{}", "x".repeat(500_000))
+    };
+    let mut loads = |number| ask(&mut client, &["FUNCTION", "LOAD", &library(number)]);
+    assert_eq!((0..20).take_while(|it| !matches!(loads(*it), Value::Error(_))).count(), 8);
     client.ask("CLIENT TRACKING ON");
     for number in 0..1000 {
         client.ask(&format!("GET {number:010000}"));

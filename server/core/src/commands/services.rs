@@ -224,8 +224,8 @@ impl Services {
         }
         let tenants = self.awake_tenants.all();
         for services in tenants.iter().map(|it| &**it).chain([self]) {
-            services.scripts.cache.keep_bounds();
-            services.clients.tracking.keep_bounds();
+            services.scripts.cache.give_way();
+            services.clients.tracking.give_way();
         }
     }
 

@@ -110,7 +110,7 @@ impl Cache {
     }
 
     /// Gives memory up that other tenants have come to need.
-    pub(crate) fn keep_bounds(&self) {
+    pub(crate) fn give_way(&self) {
         if !self.memory.has_room_for(0) {
             self.drop_unpinned(&mut self.table.write().unwrap_or_else(PoisonError::into_inner));
         }

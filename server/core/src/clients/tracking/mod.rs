@@ -40,6 +40,7 @@ const READER_BYTES: usize = 16;
 const PRUNED_READERS_MIN: usize = 8;
 /// Keys that are dropped at a time when there are too many.
 const FORGOTTEN_AT_ONCE: usize = 100;
+const GIVEN_UP_AT_ONCE: usize = 4096;
 
 /// Which keys are tracked for a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -241,6 +242,11 @@ impl Tracking {
         if self.has_too_many() {
             self.forget_some(0, usize::MAX);
         }
+    }
+
+    /// Gives up some of the memory that other tenants have come to need.
+    pub(crate) fn give_way(&self) {
+        self.forget_some(0, GIVEN_UP_AT_ONCE);
     }
 
     /// Handles the change of a key by a client, or by the server itself, which is 0.

@@ -13,6 +13,7 @@ use super::scripting::is_flush_mode;
 use crate::commands::context::{Context, Replying};
 use crate::commands::declaring::Commands;
 use crate::commands::redaction;
+use crate::commands::session::Modes;
 use crate::scripts::{
     Existing, Kind, LIBRARIES_BYTES_MAX, Libraries, Library, LibraryChange, Loader, refusal,
 };
@@ -182,7 +183,10 @@ async fn change<T>(
         Some(change) => change,
         None => Box::new(LibraryChange::begin(scripts).await),
     };
-    let outcome = edit_and_store(&mut cx.db, &mut change, edit).await;
+    // A replica holds what its primary holds.
+    let is_of_primary = cx.session.modes.contains(Modes::APPLIES);
+    let room = if is_of_primary { usize::MAX } else { cx.services.settings.small_part_of_budget() };
+    let outcome = edit_and_store(&mut cx.db, &mut change, room, edit).await;
     if cx.origin.is_in_transaction() {
         cx.session.library_change = Some(change);
     } else if outcome.is_ok() {
@@ -195,12 +199,16 @@ async fn change<T>(
 async fn edit_and_store<T>(
     db: &mut Db<'_>,
     change: &mut LibraryChange,
+    room_bytes: usize,
     edit: impl AsyncFnOnce(&mut Libraries) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
     let mut libraries = Libraries::clone(&change.libraries);
     let result = edit(&mut libraries).await?;
     if libraries.bytes() > LIBRARIES_BYTES_MAX {
         return Err(Refusal::text("ERR the libraries would be over 64 MiB"));
+    }
+    if libraries.bytes() > room_bytes.max(change.libraries.bytes()) {
+        return Err(Refusal::text("ERR the libraries would be over a sixteenth of memory-budget"));
     }
     db.set_libraries(&libraries.texts().collect::<Vec<_>>()).await?;
     change.libraries = Arc::new(libraries);

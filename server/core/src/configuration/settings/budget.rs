@@ -25,7 +25,8 @@ impl Settings {
         Some(self.memory_budget.get()).filter(|bytes| *bytes != 0)
     }
 
-    /// The most bytes of the scripts, of the tracked keys, and of the changes that feeds take at once.
+    /// The most bytes of the scripts, of the libraries, of the tracked keys, and of the changes that
+    /// feeds take at once.
     pub(crate) fn small_part_of_budget(&self) -> usize {
         let bytes = self.budget_bytes().and_then(|bytes| usize::try_from(bytes / SMALL_PARTS).ok());
         bytes.unwrap_or(usize::MAX)
