@@ -176,7 +176,8 @@ fn scripts_libraries_and_tracked_keys_stay_within_their_part_of_the_budget() {
 
 #[test]
 fn many_feeds_get_a_long_string_in_pieces() {
-    let (server, _directory) = start_small();
+    // A small hybridlog would cut the string for its own sake.
+    let (server, _directory) = start("memory:", &["--memory-budget", "64mb"]);
     let mut client = server.client();
     (0..10).for_each(|number| _ = client.ask(&format!("CDC.CREATE feed{number} PREFIX k BEFORE")));
     ask(&mut client, &["SET", "k", &"v".repeat(150_000)]);
