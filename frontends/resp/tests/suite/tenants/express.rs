@@ -14,7 +14,7 @@ fn work_hard(client: &mut Client) {
     ask(client, &["EVAL", "for i = 1, 5e6 do end", "0"]);
 }
 
-/// A server with one worker, its operator who is heavy, and a light client that has moved.
+/// A server with one worker, a client of its heavy default tenant, and a light one that has moved.
 fn beside_heavy() -> (ChildServer, Client, Client) {
     let server = ChildServer::start(&["--engine", "memory:", "--workers", "1"]);
     let mut operator = server.client();

@@ -119,7 +119,7 @@ impl Snapshot {
     }
 }
 
-/// Most pages are no longer than this, and take one read.
+/// Most pages fit into this span, and take one read.
 const START: Span = Span::at(0, 16 << 10);
 
 /// The pages among the keys of a write.
