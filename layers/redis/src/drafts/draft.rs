@@ -402,6 +402,8 @@ impl Draft {
                     resident.offer(number, &mut page.bytes);
                 }
             }
+            // Spare buffers are in no reservation, and pages that were written ahead leave many.
+            self.buffers.truncate(kept + KEPT_BUFFERS_MAX);
             // A long command pauses, and others must not take the same part of the budget.
             self.resident.iter_mut().for_each(|resident| resident.count());
         }
@@ -514,5 +516,22 @@ impl DerefMut for LentDraft {
 impl Drop for LentDraft {
     fn drop(&mut self) {
         self.0.take().into_iter().for_each(Draft::give_back);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::layout::pages::PageKind;
+
+    #[test]
+    fn pages_that_are_dropped_give_their_memory_back() {
+        let mut draft = Draft::default();
+        for number in 0..5000 {
+            draft.set_page(PageNumber(PageKind::Node, number), &[0; 100], Change::None);
+        }
+        draft.trim();
+        assert_eq!(draft.page_count(), 0);
+        assert!(draft.buffers.len() <= KEPT_BUFFERS_MAX);
     }
 }
