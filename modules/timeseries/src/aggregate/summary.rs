@@ -141,8 +141,11 @@ impl Summary {
 
     /// Whether the bucket has a sample that the aggregator looks at.
     pub(crate) fn has_input(&self, aggregator: Aggregator) -> bool {
-        let counts_nans = matches!(aggregator, Aggregator::CountNan | Aggregator::CountAll);
-        self.statistics.numbers > 0 || counts_nans && self.statistics.nans > 0
+        match aggregator {
+            Aggregator::CountNan => self.statistics.nans > 0,
+            Aggregator::CountAll => self.statistics.nans > 0 || self.statistics.numbers > 0,
+            _ => self.statistics.numbers > 0,
+        }
     }
 
     /// The value of a bucket, which may be empty. A time-weighted average is taken over `span`.

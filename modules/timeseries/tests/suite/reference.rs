@@ -32,11 +32,15 @@ fn buckets(samples: &Samples, query: &Query, aggregation: &Aggregation) -> Vec<(
     let duration = aggregation.buckets.duration() as i64;
     let alignment = aggregation.buckets.alignment() as i64;
     let start_of = |at: u64| (at as i64 - alignment).div_euclid(duration) * duration + alignment;
-    let counts_nans = matches!(aggregator, Aggregator::CountNan | Aggregator::CountAll);
+    let is_input = |value: f64| match aggregator {
+        Aggregator::CountNan => value.is_nan(),
+        Aggregator::CountAll => true,
+        _ => !value.is_nan(),
+    };
     let window = query.from..=query.to;
     let times: Vec<u64> = match samples.keys().next().zip(samples.keys().last()) {
         Some((first, last)) if aggregation.reports_empty => (*first..=*last).collect(),
-        _ => samples.iter().filter(|it| counts_nans || !it.1.is_nan()).map(|it| *it.0).collect(),
+        _ => samples.iter().filter(|it| is_input(*it.1)).map(|it| *it.0).collect(),
     };
     let starts =
         BTreeSet::from_iter(times.into_iter().filter(|at| window.contains(at)).map(start_of));
