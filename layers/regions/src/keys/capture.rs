@@ -76,8 +76,7 @@ impl OpenKey<'_> {
         }
         let deletion = (0..changes.len()).rfind(|at| deletes(changes, *at));
         if deletion.is_some() {
-            self.clear_view().await?;
-            self.delete().await?;
+            self.capture_deletion().await?;
         } else if self.status.is_mixed && first.op != Op::Create {
             Box::pin(self.remove_other_kinds(Epoch(u64::MAX))).await?;
         }
@@ -92,6 +91,18 @@ impl OpenKey<'_> {
             self.keys.queue().refresh(self.db.keyspace(), self.key, None);
         }
         Ok(())
+    }
+
+    async fn capture_deletion(&mut self) -> Result<()> {
+        let live = match self.status.has_runs {
+            true => Box::pin(self.few_elements(self.status.kind)).await?,
+            false => None,
+        };
+        self.clear_view().await?;
+        match live {
+            Some(elements) => Box::pin(self.delete_elements(&elements)).await,
+            None => self.delete().await,
+        }
     }
 
     /// Only the first change may make the key anew, and only the last may remove it. `is_deleted`

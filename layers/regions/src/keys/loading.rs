@@ -9,7 +9,8 @@ use super::OpenKey;
 use super::open::Loss;
 use super::status::{cell_name, element_of};
 use crate::crdt::wire::damaged;
-use crate::crdt::{Bytes, Cell, Element};
+use crate::crdt::{Bytes, Cell, Element, Kind};
+use crate::state::Phase;
 use crate::views::Scanned;
 
 /// So many slots are searched one by one.
@@ -186,6 +187,25 @@ impl OpenKey<'_> {
             }
         }
         Ok(true)
+    }
+
+    /// All elements of a hash or a sorted set that has fewer than its shadow has cells, as a lock
+    /// with changing owners does. No other cell is live. `kind` is that of the value.
+    pub(super) async fn few_elements(
+        &mut self,
+        kind: Option<Kind>,
+    ) -> Result<Option<Vec<Element>>> {
+        let is_table = |kind: &Kind| matches!(kind, Kind::Hash | Kind::SortedSet);
+        let cells = self.shadow.cell_count();
+        let shows_all = !self.status.is_mixed && self.keys.local.phase() == Phase::Live;
+        let Some(kind) = kind.filter(is_table).filter(|_| shows_all && cells > 1) else {
+            return Ok(None);
+        };
+        let Scanned { elements, next } =
+            self.views.of(kind).scan(&mut self.db, self.key, &[]).await?;
+        // An empty one has expired, and its cells may be live.
+        let are_few = next.is_none() && (1..cells).contains(&(elements.len() as u64));
+        Ok(are_few.then(|| elements.into_iter().map(|(name, _)| Element { kind, name }).collect()))
     }
 
     pub(super) fn slots(&self) -> &[Slot] {

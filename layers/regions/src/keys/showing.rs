@@ -51,6 +51,12 @@ impl OpenKey<'_> {
         let loses_bases = self.has_bases && self.head.floor() >= self.base_epoch;
         let keeps_bases = self.head.floor() < self.now.settled();
         let is_stale = |slot: &Slot| slot.is_stale;
+        if !loses_bases && let Some(elements) = self.few_elements(self.shown_kind()).await? {
+            for element in &elements {
+                self.load_if(element, &is_stale).await?;
+            }
+            return Ok(());
+        }
         // A stream would lose its consumers, which are local.
         if self.shown_kind() == Some(Kind::Stream) || keeps_bases {
             let reach = if loses_bases { Reach::CellsAndBases } else { Reach::Cells };

@@ -68,6 +68,17 @@ impl OpenKey<'_> {
         self.lose_all().await
     }
 
+    /// As [`delete`](Self::delete), for a key whose live cells are among these.
+    pub(super) async fn delete_elements(&mut self, elements: &[Element]) -> Result<()> {
+        self.status.has_runs = false;
+        self.delete().await?;
+        for element in elements {
+            self.load(element).await?;
+        }
+        self.remove_loaded_runs(None);
+        Ok(())
+    }
+
     /// Follows a local removal of all writes.
     pub(super) async fn lose_all(&mut self) -> Result<()> {
         self.loss = Loss::All;
@@ -86,22 +97,24 @@ impl OpenKey<'_> {
         count_max: usize,
     ) -> Result<bool> {
         let now = self.stamp().epoch;
-        let has_runs = |slot: &Slot| {
-            let mut live = slot.cell.runs.iter().filter(|run| run.is_live());
-            live.any(|run| !run.last.is_known(now) && writer.is_none_or(|it| it == run.last.writer))
-        };
-        let is_complete = self.gather(Reach::Cells, count_max, &has_runs).await?;
+        let is_wanted = |slot: &Slot| has_runs(slot, now, writer);
+        let is_complete = self.gather(Reach::Cells, count_max, &is_wanted).await?;
+        self.remove_loaded_runs(writer);
+        self.status.has_runs &= writer.is_some() || !is_complete;
+        Ok(is_complete)
+    }
+
+    fn remove_loaded_runs(&mut self, writer: Option<Writer>) {
+        let now = self.stamp().epoch;
         for index in 0..self.slots().len() {
             self.prune(index);
             let slot = self.slot(index);
-            if has_runs(slot)
+            if has_runs(slot, now, writer)
                 && let Some(delta) = slot.cell.remove_runs(now, writer)
             {
                 self.send(index, delta);
             }
         }
-        self.status.has_runs &= writer.is_some() || !is_complete;
-        Ok(is_complete)
     }
 
     /// Removes the elements of the kinds that the key does not show, if their changes are of the
@@ -166,4 +179,10 @@ impl OpenKey<'_> {
         self.status.has_runs = true;
         self.send(index, delta);
     }
+}
+
+/// Whether a removal must name increments of the cell, of one writer or of any.
+fn has_runs(slot: &Slot, now: Epoch, writer: Option<Writer>) -> bool {
+    let mut live = slot.cell.runs.iter().filter(|run| run.is_live());
+    live.any(|run| !run.last.is_known(now) && writer.is_none_or(|it| it == run.last.writer))
 }
