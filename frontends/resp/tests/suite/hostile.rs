@@ -2,6 +2,7 @@
 //! served.
 
 use std::io::{Read, Write};
+use std::net::TcpListener;
 use std::time::Duration;
 
 use crate::support::{ChildServer, Client, TestServer, info_field, request, until};
@@ -185,6 +186,27 @@ fn a_client_beyond_maxclients_gets_an_error() {
     assert_eq!(info_field(&mut first, "rejected_connections"), "1");
     drop(second);
     until("a place becomes free", || info_field(&mut first, "connected_clients") == "1");
+    server.client().check("PING", "+PONG\r\n");
+}
+
+#[test]
+fn the_admin_port_admits_a_few_beyond_maxclients() {
+    let admin_port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let server = TestServer::with("memory:", |config| {
+        config.set("maxclients", "1").unwrap();
+        config.set("admin-port", &admin_port.to_string()).unwrap();
+    });
+    let mut first = server.client();
+    first.check("PING", "+PONG\r\n");
+    let mut admins = Vec::new();
+    for _ in 0..2 {
+        admins.clear();
+        until("they have left", || info_field(&mut first, "connected_clients") == "1");
+        admins.resize_with(16, || Client::connect(admin_port));
+        admins.iter_mut().for_each(|admin| admin.check("PING", "+PONG\r\n"));
+        Client::connect(admin_port).expect(b"-ERR max number of clients reached\r\n");
+    }
+    admins[0].check("CONFIG SET maxclients 100", "+OK\r\n");
     server.client().check("PING", "+PONG\r\n");
 }
 

@@ -8,10 +8,14 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 
+use super::address::Address;
 use super::client::{Client, ClientFlags, Ending, Endpoints};
 use super::memory::ClientMemory;
 use crate::configuration::settings::Settings;
 use crate::system::lock;
+
+/// So many connections may come by `admin-port` although there is no room.
+const ADMIN_RESERVE: usize = 16;
 
 /// The connections that a worker has accepted, by their ids.
 type Shard = Mutex<HashMap<u64, Arc<Client>>>;
@@ -20,6 +24,8 @@ type Shard = Mutex<HashMap<u64, Arc<Client>>>;
 pub struct ClientTable {
     shards: Box<[Shard]>,
     count: AtomicUsize,
+    /// How many of them have come by `admin-port`.
+    admin_count: AtomicUsize,
     /// Notified when the last connection has ended.
     emptied: Notify,
     last_id: AtomicU64,
@@ -36,6 +42,7 @@ impl ClientTable {
         Self {
             shards: (0..workers).map(|_| Mutex::default()).collect(),
             count: AtomicUsize::new(0),
+            admin_count: AtomicUsize::new(0),
             emptied: Notify::new(),
             last_id: AtomicU64::new(0),
             limit: AtomicUsize::new(limit),
@@ -60,11 +67,19 @@ impl ClientTable {
 
     /// Adds a connection of a worker. Returns `None` if there are as many as allowed.
     pub fn connect(&self, worker: usize, ends: Endpoints, now: u64) -> Option<Arc<Client>> {
-        if self.count.fetch_add(1, Ordering::Relaxed) >= self.limit() {
+        let has_room = self.count.fetch_add(1, Ordering::Relaxed) < self.limit();
+        let has_reserve =
+            self.is_admin(&ends.local) && self.admin_count.load(Ordering::Relaxed) < ADMIN_RESERVE;
+        if !has_room && !has_reserve {
             self.count_down();
             return None;
         }
         Some(self.insert(worker, ends, now))
+    }
+
+    fn is_admin(&self, local: &Address) -> bool {
+        let admin_port = self.settings.admin_port.get();
+        matches!(local, Address::Tcp(local) if i64::from(local.port()) == admin_port)
     }
 
     /// Adds the link to the primary, as a connection of the first worker.
@@ -74,6 +89,9 @@ impl ClientTable {
     }
 
     fn insert(&self, worker: usize, ends: Endpoints, now: u64) -> Arc<Client> {
+        if self.is_admin(&ends.local) {
+            self.admin_count.fetch_add(1, Ordering::Relaxed);
+        }
         let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
         let client =
             Arc::new(Client::new(id, ends, now, Arc::clone(&self.settings), self.output_bound));
@@ -82,6 +100,13 @@ impl ClientTable {
     }
 
     pub fn disconnect(&self, worker: usize, client: &Client) {
+        if self.is_admin(&client.local) {
+            self.admin_count.fetch_sub(1, Ordering::Relaxed);
+        }
+        self.remove(worker, client);
+    }
+
+    fn remove(&self, worker: usize, client: &Client) {
         lock(&self.shards[worker]).remove(&client.id);
         self.memory.forget(client);
         self.count_down();
@@ -101,7 +126,7 @@ impl ClientTable {
 
     /// Undoes [`join`](Self::join).
     pub(crate) fn leave(&self, client: &Client) {
-        self.disconnect(0, client);
+        self.remove(0, client);
     }
 
     fn count_down(&self) {

@@ -45,6 +45,8 @@ impl Listener {
 struct Endpoints {
     plain: Vec<SocketAddr>,
     tls: Vec<SocketAddr>,
+    /// These use TLS if any other does.
+    admin: Vec<SocketAddr>,
 }
 
 impl Endpoints {
@@ -164,11 +166,13 @@ impl Listening {
     fn sockets(&self, settings: &Settings, endpoints: &Endpoints) -> Result<Vec<Listener>> {
         let plain = endpoints.plain.iter().map(|at| listen(settings, *at).map(Listener::Tcp));
         let tls = endpoints.tls.iter().map(|at| listen(settings, *at).map(Listener::Tls));
+        let admin_kind = if endpoints.tls.is_empty() { Listener::Tcp } else { Listener::Tls };
+        let admin = endpoints.admin.iter().map(|at| listen(settings, *at).map(admin_kind));
         let unix = self.unix.iter().map(|file| {
             let shared = file.share().map_err(|error| Error::io("server.listen", error))?;
             Ok(Listener::Unix(shared, Arc::clone(&file.path)))
         });
-        plain.chain(tls).chain(unix).collect()
+        plain.chain(tls).chain(admin).chain(unix).collect()
     }
 }
 
@@ -179,14 +183,21 @@ pub(crate) fn takes_free_port(settings: &Settings) -> bool {
 
 /// Where the server can listen. It already listens on `held`.
 fn endpoints(settings: &Settings, held: &Endpoints) -> Result<Endpoints> {
-    let held = [held.plain.as_slice(), &held.tls].concat();
-    let [port, tls_port] =
-        [&settings.port, &settings.tls_port].map(|it| u16::try_from(it.get()).unwrap_or(0));
+    let held = [held.plain.as_slice(), &held.tls, &held.admin].concat();
+    let [port, tls_port, admin_port] = [&settings.port, &settings.tls_port, &settings.admin_port]
+        .map(|it| u16::try_from(it.get()).unwrap_or(0));
     if port != 0 && port == tls_port {
         let why = format!("port and tls-port are both {port}; for TLS alone, set port 0");
         return Err(Error::invalid("server.listen", why));
     }
+    if admin_port != 0 && [port, tls_port].contains(&admin_port) {
+        let why = format!("admin-port {admin_port} is also the port of the clients");
+        return Err(Error::invalid("server.listen", why));
+    }
     let mut endpoints = Endpoints::default();
+    if admin_port != 0 {
+        endpoints.admin = addresses(settings, admin_port, &held)?;
+    }
     if port != 0 || takes_free_port(settings) {
         endpoints.plain = addresses(settings, port, &held)?;
     }
@@ -295,7 +306,9 @@ mod tests {
     fn any_worker_can_accept_any_connection_from_a_shared_socket() {
         let listening = Listening { shares_sockets: true, ..Listening::nowhere(3) };
         let plain = vec![(Ipv4Addr::LOCALHOST, 0).into()];
-        listening.hand_out(&Settings::default(), Endpoints { plain, tls: Vec::new() }).unwrap();
+        listening
+            .hand_out(&Settings::default(), Endpoints { plain, ..Endpoints::default() })
+            .unwrap();
         let mut first_address = None;
         for handover in &listening.handovers {
             let listeners = lock(&handover.listeners).take().unwrap();

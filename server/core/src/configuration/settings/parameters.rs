@@ -24,6 +24,8 @@ super::table::parameter_table! {
     "port" Change::Applied(Subsystem::Port), port: Number = Number::new(6379, 0, 65535);
     /// Addresses to listen on; * and ::* are all, a minus in front allows that there is no such one.
     "bind" Change::Applied(Subsystem::Bind), bind: List<Bind> = List::new(Bind::local());
+    /// A further port, which admits 16 connections beyond maxclients, by TLS if there is a tls-port; 0: none.
+    "admin-port" Change::AtStart, admin_port: Number = Number::new(0, 0, 65535);
     /// The path of a Unix socket to listen on; empty: none.
     "unixsocket" Change::AtStart, unixsocket: Text = Text::utf8("", "FILE");
     /// Its permissions, in octal; 0: as the umask says.
