@@ -260,6 +260,18 @@ tests:
           - exp_labels: { job: ferrokit, instance: a, peer: us, severity: warning }
             exp_annotations: { summary: "The log of a has dropped changes that the region us lacks." }
 
+  - name: a copy that stays detached
+    interval: 1m
+    input_series:
+      - { series: 'ferrokit_detached{job="ferrokit", instance="a"}', values: 1x6 }
+      - { series: 'ferrokit_detached{job="ferrokit", instance="b"}', values: 1 1 0x4 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: FerrokitDetached
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: a, severity: warning }
+            exp_annotations: { summary: "a runs on a copy, and joins no region and feeds no sink." }
+
   - name: a feed at its bound refuses writes or drops entries
     interval: 1m
     input_series:

@@ -261,6 +261,13 @@ groups:
           severity: warning
         annotations:
           summary: "The pipeline {{ $labels.pipeline }} of {{ $labels.instance }} delivers nothing."
+      - alert: FerrokitDetached
+        expr: ferrokit_detached{job=~".*ferrokit.*"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} runs on a copy, and joins no region and feeds no sink."
       - alert: FerrokitRegionFailed
         expr: ferrokit_region_failed{job=~".*ferrokit.*"} == 1
         for: 1m

@@ -28,5 +28,5 @@ pub use ferrokit_redis::Result;
 pub use links::{
     Options, Pass, PeerState, PeerStatus, Servers, Site, Status, Stream, Tuning, redirect,
 };
-pub use region::{Region, stored};
+pub use region::{Region, is_linked, stored};
 pub use state::{Scope, Slots};

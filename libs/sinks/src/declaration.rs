@@ -33,6 +33,11 @@ impl Declaration {
         &self.name
     }
 
+    /// Whether it divides the messages by their keys, and orders them only within such a partition.
+    pub fn is_partitioned(&self) -> bool {
+        !matches!(self.kind, Kind::Webhook(_))
+    }
+
     /// Checks the files that it names. It connects to nothing, and needs no runtime.
     ///
     /// # Errors

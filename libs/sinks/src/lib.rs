@@ -28,4 +28,12 @@ pub trait Sink {
     /// # Errors
     /// If the destination has not accepted all. It may have some of them.
     async fn send(&mut self, batch: Batch<'_>) -> Result<(), Error>;
+
+    /// Like [`send`](Self::send), but every [partition](Declaration::is_partitioned) gets each message.
+    ///
+    /// # Errors
+    /// As `send`.
+    async fn send_to_all(&mut self, batch: Batch<'_>) -> Result<(), Error> {
+        self.send(batch).await
+    }
 }

@@ -11,7 +11,7 @@ pub struct Message {
     pub id: String,
     /// Messages with the same key keep their order in Kafka.
     pub key: Option<Vec<u8>>,
-    /// Names and values. A name may repeat.
+    /// Names and values. A name may repeat. Without any, Kafka gets a tombstone.
     pub fields: Vec<(Vec<u8>, Vec<u8>)>,
 }
 

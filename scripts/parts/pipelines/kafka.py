@@ -76,6 +76,55 @@ def disturb(bench: Bench, kafka: MockCluster, server: Server, orders: Orders, ro
     await_info(server, "p", "lag", "0")
 
 
+def check_partitions(bench: Bench) -> None:
+    kafka = MockCluster(bench.cache, BROKERS)
+    kafka.control("topic_create", b"orders", PARTITIONS, BROKERS)
+    with bench.serving(f"topic=kafka:{kafka.addresses}/orders") as server:
+        server.ask("CDC.CREATE", FEED, "PREFIX", "order:")
+        server.ask("PIPELINE.CREATE", "p", "FROM", FEED, "TO", "SINK", "topic", "PAUSED")
+        for number in range(50):
+            server.ask("HSET", f"order:flushed:{number}", "state", "old")
+        server.ask("FLUSHDB")
+        for number in range(50):
+            server.ask("HSET", f"order:draft:{number}", "state", "paid")
+            server.ask("RENAME", f"order:draft:{number}", f"order:{number}")
+        kafka.fail_produce(NOT_LEADER_OR_FOLLOWER, NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, NOT_LEADER_OR_FOLLOWER)
+        server.ask("PIPELINE.RESUME", "p")
+        await_info(server, "p", "lag", "0")
+        copies: list[dict[str, str | None]] = [{} for _ in range(PARTITIONS)]
+        for record in kafka.consume("orders", PARTITIONS):
+            copy = copies[record.partition()]
+            fields = json.loads(record.value())["fields"]
+            if fields["op"] == "t":
+                copy.clear()
+            elif fields["op"] == "d":
+                copy.pop(fields["key"], None)
+            elif fields["op"] != "m":
+                copy[fields["key"]] = fields.get("after.state")
+        united = {key: state for copy in copies for key, state in copy.items()}
+        expect(united == {f"order:{number}": "paid" for number in range(50)}, f"the consumers have {united}")
+        passed("the consumer of each partition has its keys, after a flush and renames")
+
+
+def check_compaction(bench: Bench) -> None:
+    kafka = MockCluster(bench.cache, BROKERS)
+    kafka.control("topic_create", b"orders", PARTITIONS, BROKERS)
+    with bench.serving(f"topic=kafka:{kafka.addresses}/orders") as server:
+        server.ask("CDC.CREATE", FEED, "PREFIX", "order:")
+        server.ask("PIPELINE.CREATE", "p", "FROM", FEED, "TO", "SINK", "topic", "WHOLE", "YES")
+        for field in "item", "state":
+            for number in range(50):
+                server.ask("HSET", f"order:{number}", field, number)
+        server.ask("DEL", *(f"order:{number}" for number in range(25, 50)))
+        server.ask("XLEN", FEED)
+        await_info(server, "p", "lag", "0")
+        compacted = {record.key().decode(): record.value() for record in kafka.consume("orders", PARTITIONS)}
+        rows = {key: json.loads(value)["fields"] for key, value in compacted.items() if value is not None}
+        found = {key: (row.get("after.item"), row.get("after.state")) for key, row in rows.items()}
+        expect(found == {f"order:{it}": (str(it), str(it)) for it in range(25)}, f"a compacted topic has {found}")
+        passed("the last record of each key has its whole value, or is a tombstone")
+
+
 def check_security(bench: Bench) -> None:
     kafka = MockCluster(bench.cache, 1)
     kafka.control("topic_create", b"orders", 1, 1)

@@ -4,7 +4,7 @@ import contextlib
 import time
 
 from harness.connection import Request
-from harness.expectations import expect, wait_until
+from harness.expectations import expect, refused, wait_until
 
 from .contents import Content, contents
 from .ledger import Ledger
@@ -79,7 +79,9 @@ def existing_data(world: World) -> None:
         own |= {key: content for key, content in found.items() if content.deadline == -1 or content.deadline >= soon}
         region.primary.stop()
         region.start()
-    join(eu, us)
+    with refused("ERR"):
+        join(eu, us)
+    join(eu, us, keep=us)
     for region in eu, us:
         region.ask("INCR", "count")
     wait_until_settled(eu, us)
@@ -90,7 +92,7 @@ def existing_data(world: World) -> None:
     expect_everywhere([eu, us], ["SCARD", "both"], b"2")
     expect_everywhere([eu, us], ["HLEN", "fields"], b"2")
     expect_everywhere([eu, us], ["GET", "count"], b"7")
-    expect(eu.ask("GET", "name") in (b"eu", b"us"), "a string that both had is lost")
+    expect_everywhere([eu, us], ["GET", "name"], b"us")
 
 
 def edge(world: World) -> None:

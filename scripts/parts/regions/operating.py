@@ -58,7 +58,7 @@ def wrong_starts(world: World) -> None:
     eu.ask("MSET", "s:1", "shared", "other", "local")
     sync(eu, us)
     expect_everywhere([us], ["MGET", "s:1", "other"], [b"shared", None])
-    expect_error(server, "NOMERGE", "FLUSHALL")
+    expect_error(server, "NOMERGE", "SWAPDB", 0, 1)
     expect_error(server, "immutable", "CONFIG", "SET", "region", "asia")
 
     eu.ask("REGION", "REMOVE", "eu")

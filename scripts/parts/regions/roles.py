@@ -210,6 +210,7 @@ def rebuilt_cluster(world: World) -> None:
     us.ask("INCR", KEYS[0])
     eu = world.cluster("eu", replicas=0)
     run(world.program, "cluster-restore", str(eu.primary), "--from", backup)
+    eu.ask("ATTACH")
     wait_until_equal(eu, us)
     expect_everywhere([us], ["MGET", *KEYS[:3], "of the leaver"], [b"2", b"1", None, None])
 

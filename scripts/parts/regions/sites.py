@@ -80,6 +80,7 @@ class Single(Region):
         shutil.rmtree(directory / "data")
         shutil.copytree(directory / "backup", directory / "data")
         self.start()
+        self.ask("ATTACH")
 
 
 class Pair(Region):

@@ -125,9 +125,11 @@ class World(contextlib.ExitStack):
         return "".join(lines)
 
 
-def join(first: Region, *others: Region) -> None:
+def join(first: Region, *others: Region, keep: Region | None = None) -> None:
+    """The values of `keep` stay where both sides have a key."""
+    choice = ["KEEP", keep.name] if keep else []
     for other in others:
-        first.ask("REGION", "ADD", other.primary.host, other.primary.port)
+        first.ask("REGION", "ADD", other.primary.host, other.primary.port, *choice)
     wait_until_online(first, *others)
 
 

@@ -12,6 +12,7 @@ from .sites import Region
 from .world import World, expect_everywhere, join, paused, sync, wait_until_equal, wait_until_settled
 
 MERGED = ["string", "number", "hyperloglog", "list", "hash", "set", "zset", "geo", "stream", "document"]
+FLUSHES = ["FLUSHALL", "FLUSHDB"]
 
 
 def run_cases(world: World, region: Region, cases: list[tuple[str, Template]], port: int) -> set[str]:
@@ -33,6 +34,8 @@ def every_command(world: World) -> None:
     join(eu, us)
     port = world.enter_context(serving(world.program, world.work / "sink")).port
     known = [it for it in templates() if as_list(eu.ask("COMMAND", "INFO", it.command))[0]]
+    # A flush would leave nothing to compare.
+    known = [it for it in known if it.command not in FLUSHES]
     fillings: list[tuple[str, Template]] = []
     cases = []
     for number, template in enumerate(it for it in known if not it.is_filling):
@@ -43,12 +46,15 @@ def every_command(world: World) -> None:
     refused = run_cases(world, eu, fillings, port)
     expect(refused.isdisjoint(it.command for _, it in fillings if it.family in MERGED), f"{refused} are refused")
     refused = run_cases(world, eu, cases, port)
-    expect(refused >= {"FLUSHALL", "SWAPDB", "ARSET", "HSETEX"}, f"only {refused} are refused")
+    expect(refused >= {"SWAPDB", "ARSET", "HSETEX"}, f"only {refused} are refused")
     wait_until_equal(eu, us)
     with paused(eu, us):
         run_cases(world, eu, cases, port)
         run_cases(world, us, cases, port)
     wait_until_equal(eu, us)
+    eu.ask("FLUSHALL")
+    sync(eu, us)
+    expect_everywhere([eu, us], ["DBSIZE"], b"0")
 
 
 def run_tool(world: World, *arguments: object) -> None:
@@ -73,6 +79,7 @@ def write_after_backup(us: Region) -> None:
 
 def check_restored(eu: Region, us: Region) -> None:
     eu.ask("INCRBY", "counter", 10)
+    eu.ask("ATTACH")
     wait_until_equal(eu, us)
     expect_everywhere([eu, us], ["GET", "deleted"], None)
     expect_everywhere([eu, us], ["GET", "counter"], b"16")

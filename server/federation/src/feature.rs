@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use ferrokit_engine::{Error, Result};
+use ferrokit_redis::{Refusal, Store};
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::builtin::info::{Shown, Text};
 use ferrokit_server_core::commands::context::Context;
-use ferrokit_server_core::commands::seams::{Assembly, Feature};
+use ferrokit_server_core::commands::seams::{Assembly, Copies, Feature, Kept};
 use ferrokit_server_core::configuration::settings::change::Subsystem;
 use ferrokit_server_core::configuration::settings::value::Problem;
 
@@ -29,6 +30,10 @@ pub fn install(assembly: &mut Assembly) -> Result<Arc<Prefixes>> {
 
 #[async_trait(?Send)]
 impl Feature for Prefixes {
+    async fn kept(&self, _: &Store) -> Result<Vec<Kept>, Refusal> {
+        Ok(vec![Kept::new("prefixes_on_upstreams", self.count_routed(), Copies::empty())])
+    }
+
     fn reconfigure(&self, services: &Services, subsystem: Subsystem) -> Result<(), Problem> {
         if subsystem == Subsystem::Rules {
             self.configure(&services.settings, services.all_workers())?;

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use ferrokit_engine::Result;
+use ferrokit_engine::{KeyspaceId, Result};
+use ferrokit_redis::{ClientId, Refusal, Store, Tally};
 use ferrokit_server_cluster::state::Clustering;
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::builtin::info::{Shown, Text};
 use ferrokit_server_core::commands::context::Context;
-use ferrokit_server_core::commands::seams::{Assembly, Feature};
+use ferrokit_server_core::commands::seams::{Assembly, Copies, Feature, Kept, Parting};
 use ferrokit_server_core::commands::tenancy::Scope;
 use ferrokit_server_core::system::pool::{Lane, Task};
 use ferrokit_server_federation::prefixes::Prefixes;
@@ -17,7 +18,7 @@ use ferrokit_server_replication::state::Replication;
 use crate::delivery::{self, Delivery, PipelineServices};
 use crate::pipelines::Pipelines;
 use crate::pipelines::status::FIGURES;
-use crate::{cdc, commands};
+use crate::{cdc, commands, parting};
 
 /// Adds feeds and pipelines to a server.
 pub fn install(
@@ -28,9 +29,9 @@ pub fn install(
 ) -> Result<()> {
     cdc::declare(assembly.commands(Some(Scope::Tenant)));
     assembly.features.push(Arc::new(Feeds));
-    let pipelines = Arc::new(Pipelines::new(&assembly.settings)?);
+    let pipelines = Arc::new(Pipelines::new(&assembly.settings, prefixes)?);
     commands::declare(assembly.commands(Some(Scope::Server)), &pipelines);
-    assembly.features.push(Arc::new(Delivery { pipelines, replication, cluster, prefixes }));
+    assembly.features.push(Arc::new(Delivery { pipelines, replication, cluster }));
     Ok(())
 }
 
@@ -38,6 +39,17 @@ struct Feeds;
 
 #[async_trait(?Send)]
 impl Feature for Feeds {
+    async fn kept(&self, store: &Store) -> Result<Vec<Kept>, Refusal> {
+        Ok(vec![Kept::new("feeds", store.feeds().await?.len(), Copies::OF_DEFINITIONS)])
+    }
+
+    async fn part(&self, server: &Services, parting: Parting) -> Result<(), Refusal> {
+        match parting {
+            Parting::Failover => Ok(()),
+            Parting::StepBack => parting::restart_feeds(server).await,
+        }
+    }
+
     fn section(&self) -> Option<(&'static str, Shown)> {
         Some(("cdc", Shown::WithAll))
     }
@@ -61,6 +73,22 @@ impl Feature for Delivery {
         let services = PipelineServices::new(server, &self);
         let work = async move |stop| delivery::supervise(services, stop).await;
         server.pool.spawn(Lane::UPKEEP, work).map(Some)
+    }
+
+    async fn kept(&self, store: &Store) -> Result<Vec<Kept>, Refusal> {
+        let mut tally = Tally::default();
+        let mut db = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally);
+        let count = self.pipelines.catalog(&mut db).await?.count();
+        Ok(vec![Kept::new("pipelines", count, Copies::OF_DEFINITIONS)])
+    }
+
+    async fn outside_roles(&self, server: &Services) -> Result<Vec<String>, Refusal> {
+        let pipelines = parting::with_sinks(server, &self.pipelines).await?;
+        Ok(pipelines.iter().map(|it| format!("the pipeline '{}'", it.name)).collect())
+    }
+
+    async fn part(&self, server: &Services, _: Parting) -> Result<(), Refusal> {
+        parting::begin_histories(server, &self.pipelines).await
     }
 
     fn section(&self) -> Option<(&'static str, Shown)> {

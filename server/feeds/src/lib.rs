@@ -9,6 +9,7 @@
 //! | `pipelines` | the definitions of pipelines, their positions and their functions |
 //! | `delivery` | the tasks that run pipelines |
 //! | `commands` | PIPELINE.CREATE and its relatives |
+//! | `parting` | what both do in a copy of their store |
 //! | `feature` | how all that plugs into the core |
 
 #![forbid(unsafe_code)]
@@ -23,6 +24,7 @@ pub(crate) mod commands;
 pub(crate) mod delivery;
 pub(crate) mod feature;
 pub mod parameters;
+pub(crate) mod parting;
 pub(crate) mod pipelines;
 
 pub use feature::install;

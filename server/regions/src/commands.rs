@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use ferrokit_module::Arity::Exactly;
+use ferrokit_engine::KeyspaceId;
+use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::Reply;
 use ferrokit_redis::{Refusal, Result};
@@ -18,6 +19,7 @@ use ferrokit_server_core::commands::builtin::waiting;
 use ferrokit_server_core::commands::context::{Context, Replying};
 use ferrokit_server_core::commands::declaring::{Commands, Group};
 use ferrokit_server_core::commands::entry::Treatment;
+use ferrokit_server_core::commands::last_write::LastWrite;
 use ferrokit_server_core::commands::seams::Acknowledgers;
 use ferrokit_server_core::configuration::settings::primary::Primary;
 
@@ -27,6 +29,9 @@ use crate::state::{NO_PRIMARY, OpenRegion, Regions, addresses, options};
 /// REPLICAOF NO ONE answers before the region is open. The next command waits so long for that.
 const OPENING_TIME: Duration = Duration::from_secs(2);
 const OPENING_POLL_TIME: Duration = Duration::from_millis(5);
+const STAYS_HERE: Refusal = Refusal::text(
+    "ERR the last writes of this client are not shared, so no other region gets them",
+);
 const NO_REGION: Refusal =
     Refusal::text("ERR this server belongs to no region: start it with --region NAME");
 
@@ -60,12 +65,12 @@ fn declare_changes(group: &mut Group<'_>, regions: &Arc<Regions>) {
     let flags = Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_MULTI | Flags::WRITE | Flags::ALL_SHARDS;
     group
         .treated(Treatment::CONNECTS)
-        .command_with("region|add", Exactly(4), regions, async |cx, regions| {
-            change(cx, regions, Change::Add(parse_address(cx)?)).await
+        .command_with("region|add", AtLeast(4), regions, async |cx, regions| {
+            change(cx, regions, parse_addition(cx)?).await
         })
         .flags(flags)
         .summary("Links this region with the one at an address, or gives that a new address.")
-        .arguments("host:string port:integer")
+        .arguments("host:string port:integer [name:string=KEEP]")
         .complexity("O(1). In the background, O(N) for N shared keys.");
     group
         .command_with("region|pause", Exactly(3), regions, async |cx, regions| {
@@ -93,13 +98,20 @@ fn declare_changes(group: &mut Group<'_>, regions: &Arc<Regions>) {
         .complexity("O(1)");
 }
 
-fn parse_address(cx: &Context<'_>) -> Result<String> {
-    let address = Primary::parse(cx.args.at(2), cx.args.at(3)).ok().filter(|it| it.port != 0);
-    address.as_ref().map(addresses::text_of).ok_or(Refusal::text("ERR invalid host or port"))
+fn parse_addition(cx: &Context<'_>) -> Result<Change> {
+    let args = cx.args;
+    let address = Primary::parse(args.at(2), args.at(3)).ok().filter(|it| it.port != 0);
+    let address = address.ok_or(Refusal::text("ERR invalid host or port"))?;
+    let kept = match args.len() {
+        4 => None,
+        6 if args.is(4, "keep") => Some(String::from_utf8_lossy(args.at(5)).into_owned()),
+        _ => return Err(Refusal::SYNTAX),
+    };
+    Ok(Change::Add { address: addresses::text_of(&address), kept })
 }
 
 enum Change {
-    Add(String),
+    Add { address: String, kept: Option<String> },
     Remove,
     Pause,
     Resume,
@@ -113,7 +125,9 @@ async fn change(cx: &mut Context<'_>, regions: &Arc<Regions>, change: Change) ->
         cx.session.routing.end();
         let work = async {
             match &change {
-                Change::Add(address) => open.region.add(address).await,
+                Change::Add { address, kept } => {
+                    open.region.add_carefully(address, kept.as_deref()).await
+                }
                 Change::Remove => open.region.remove(&name).await,
                 Change::Pause => open.region.pause(&name, true),
                 Change::Resume => open.region.pause(&name, false),
@@ -135,6 +149,7 @@ async fn change(cx: &mut Context<'_>, regions: &Arc<Regions>, change: Change) ->
 
 async fn link(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
     find_region(cx.services, regions, true).await?;
+    regions.replication.check_attached()?;
     let services = RegionServices::new(cx.services, regions);
     cx.session.hand_over(Box::new(move |arrival| {
         Box::pin(async move { links::accept(&services, arrival).await })
@@ -177,15 +192,35 @@ async fn wait(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
         cx.reply.integer(0);
         return Ok(());
     }
+    let write = cx.await_last_write().filter(|_| wanted > 0);
+    let key = write.map(|write| travelling_key(&open, write, wanted)).transpose();
+    let key = key.inspect_err(|_| cx.forget_last_write())?;
     let position = open.region.position();
-    let count = open.region.confirmed(position);
+    let wait = Wait { regions: Arc::clone(regions), wanted, position, key, run: Some(open.run) };
+    let count = wait.confirmed();
     if count >= wanted || !waiting::may_wait(cx) {
         cx.reply.count(count);
         return Ok(());
     }
-    let wait = Wait { regions: Arc::clone(regions), wanted, position, run: Some(open.run) };
     cx.session.blocked = Some(Box::new(Blocked::until(wait, timeout)));
     Ok(())
+}
+
+/// Refuses a wait for a write that so many regions will never get.
+fn travelling_key(
+    open: &OpenRegion,
+    write: LastWrite,
+    wanted: usize,
+) -> Result<(KeyspaceId, Vec<u8>)> {
+    let key = write.shared_key.ok_or(STAYS_HERE)?;
+    let (sharing, all) = open.region.count_sharing(write.database, &key);
+    if sharing < wanted.min(all) {
+        let text = format!(
+            "ERR only {sharing} of the other regions share the key that this client has written last"
+        );
+        return Err(Refusal::Text(text.into()));
+    }
+    Ok((write.database, key))
 }
 
 async fn open_region(cx: &Context<'_>, regions: &Regions) -> Result<Arc<OpenRegion>> {
@@ -217,6 +252,8 @@ struct Wait {
     regions: Arc<Regions>,
     wanted: usize,
     position: u64,
+    /// Only the regions count that share it.
+    key: Option<(KeyspaceId, Vec<u8>)>,
     /// `None` if the writes may be lost.
     run: Option<u64>,
 }
@@ -225,22 +262,36 @@ impl Wait {
     fn region(&self) -> Option<Arc<OpenRegion>> {
         self.regions.open.load_full().filter(|open| Some(open.run) == self.run)
     }
+
+    fn confirmed(&self) -> usize {
+        match (self.region(), &self.key) {
+            (None, _) => 0,
+            (Some(open), None) => open.region.confirmed(self.position),
+            (Some(open), Some((database, key))) => {
+                open.region.confirmed_for(self.position, *database, key)
+            }
+        }
+    }
 }
 
 #[async_trait(?Send)]
 impl DeferredReply for Wait {
     /// Also completes when this server is no primary any more.
     async fn acknowledged(&self) {
-        if let Some(open) = self.region() {
-            open.region.wait(self.position, self.wanted).await;
-        }
+        let Some(open) = self.region() else { return };
+        match &self.key {
+            None => open.region.wait(self.position, self.wanted).await,
+            Some((database, key)) => {
+                open.region.wait_for(self.position, *database, key, self.wanted).await
+            }
+        };
     }
 
     fn unreachable(&self) -> Arc<dyn DeferredReply> {
-        Arc::new(Self { regions: Arc::clone(&self.regions), run: None, ..*self })
+        Arc::new(Self { regions: Arc::clone(&self.regions), key: None, run: None, ..*self })
     }
 
     fn write(&self, reply: &mut Reply) {
-        reply.count(self.region().map_or(0, |open| open.region.confirmed(self.position)));
+        reply.count(self.confirmed());
     }
 }

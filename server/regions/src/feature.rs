@@ -3,16 +3,18 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use ferrokit_engine::Result;
+use ferrokit_engine::{Error, Result};
+use ferrokit_redis::{Refusal, Store};
 use ferrokit_server_core::clients::address::Address;
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::builtin::info::{Shown, Text};
 use ferrokit_server_core::commands::context::Context;
-use ferrokit_server_core::commands::seams::{Assembly, Feature};
+use ferrokit_server_core::commands::seams::{Assembly, Copies, Feature, Kept};
 use ferrokit_server_core::commands::tenancy::Scope;
 use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::configuration::settings::change::Subsystem;
 use ferrokit_server_core::configuration::settings::value::Problem;
+use ferrokit_server_federation::prefixes::Prefixes;
 use ferrokit_server_replication::state::Replication;
 use ferrokit_server_replication::state::hooks::RegionHooks;
 use ferrokit_server_replication::state::role::Renewal;
@@ -27,9 +29,12 @@ use crate::{commands, info, metrics};
 pub fn install(
     assembly: &mut Assembly,
     replication: &Arc<Replication>,
+    prefixes: &Prefixes,
     gate: Option<Arc<Gate>>,
 ) -> Result<Arc<Regions>> {
     options::check_parameters(&assembly.settings)?;
+    let homes = prefixes.take_homes_from(assembly, options::homes);
+    homes.map_err(|why| Error::invalid(options::OPERATION, why))?;
     let regions = Arc::new(Regions::new(Arc::clone(replication), gate));
     commands::declare(assembly.commands(Some(Scope::Server)), &regions);
     replication.hooks.region.get_or_init(|| Arc::downgrade(&regions) as _);
@@ -58,9 +63,30 @@ impl Feature for Regions {
         self.limit_shadows(server);
     }
 
+    async fn kept(&self, store: &Store) -> Result<Vec<Kept>, Refusal> {
+        let count = usize::from(store.has_region_record().await?);
+        let copies = Copies::BACKUPS | Copies::FILE | Copies::REGION;
+        Ok(vec![Kept::new("records_of_regions", count, copies)])
+    }
+
+    async fn outside_roles(&self, server: &Services) -> Result<Vec<String>, Refusal> {
+        let store = server.store();
+        // Parameters that do not fit the store end the start, or keep the region closed.
+        let Ok(Some(options)) = options::resolve(&server.settings, store).await else {
+            return Ok(Vec::new());
+        };
+        let is_linked = ferrokit_regions::is_linked(store, &options.name).await?;
+        Ok(Vec::from_iter(is_linked.then(|| format!("the region '{}'", options.name))))
+    }
+
+    fn unreadiness(&self) -> Option<&'static str> {
+        let is_copying = self.open.load_full()?.region.status().is_copying;
+        is_copying.then_some("the region is copying the data of the others")
+    }
+
     fn reconfigure(&self, services: &Services, subsystem: Subsystem) -> Result<(), Problem> {
         if matches!(subsystem, Subsystem::Feature | Subsystem::DataLimit) {
-            self.tune(&services.server().settings);
+            self.tune(services.server());
             self.limit_shadows(services.server());
         }
         Ok(())

@@ -1,12 +1,16 @@
 //! The parameters of regions.
 
+use std::collections::BTreeMap;
+
 use ferrokit_engine::KeyspaceId;
 use ferrokit_redis::store::DATABASES;
 use ferrokit_server_core::configuration::settings::change::Subsystem;
 use ferrokit_server_core::configuration::settings::list::{List, ListValue};
 use ferrokit_server_core::configuration::settings::primary::parse_address;
 use ferrokit_server_core::configuration::settings::table::INT;
-use ferrokit_server_core::configuration::settings::value::{Memory, Number, Problem, Switch, Text};
+use ferrokit_server_core::configuration::settings::value::{
+    Choice, Memory, Number, Problem, Switch, Text,
+};
 
 ferrokit_server_core::parameters! {
     RegionSettings::region;
@@ -17,6 +21,8 @@ ferrokit_server_core::parameters! {
     "region-databases" Change::AtStart, databases: List<SharedDatabases> = List::new(Default::default());
     /// The prefixes of the keys that the region shares; empty: all keys.
     "region-prefixes" Change::AtStart, prefixes: List<SharedPrefixes> = List::new(Default::default());
+    /// Shared prefixes, each with the region that runs its commands. The others forward them to the upstream of that name.
+    "region-homes" Change::Applied(Subsystem::Rules), homes: List<HomeRegions> = List::new(Default::default());
     /// The user of new links to other regions, with the command REGION LINK; empty: the default user.
     "region-user" [Secret] Change::AtOnce, user: Text = Text::new("", "NAME");
     /// The password with which these links log in; empty: none.
@@ -28,10 +34,21 @@ ferrokit_server_core::parameters! {
         Text::checked("", "HOST:PORT", check_address);
     /// The commits that are kept for a region that is behind, up to a quarter of `maxmemory`. Beyond that, the regions merge their states.
     "region-log-size" Change::Applied(Subsystem::Feature), log_size: Memory = Memory::new(256 << 20, 0, 1 << 50);
+    /// Whether `maxmemory-policy` may evict shared keys, which removes them in all regions; auto: if all keys are shared.
+    "region-eviction" Change::Applied(Subsystem::Feature), eviction: Choice<SharedEviction> = Choice::new(0);
     /// Milliseconds for which a change keeps its metadata, at least.
     "region-settle-time" Change::Applied(Subsystem::Feature), settle_time: Number = Number::new(30_000, 1, INT);
     /// Milliseconds by which the time of writes follows a region whose clock is ahead, at most.
     "region-max-clock-skew" Change::Applied(Subsystem::Feature), max_clock_skew: Number = Number::new(5000, 0, INT);
+}
+
+ferrokit_server_core::alternatives! {
+    /// `region-eviction`.
+    SharedEviction {
+        Auto = "auto",
+        Yes = "yes",
+        No = "no",
+    }
 }
 
 const NAME_BYTES_MAX: usize = 64;
@@ -99,5 +116,32 @@ impl ListValue for SharedPrefixes {
 
     fn show(&self) -> String {
         String::from_utf8_lossy(&self.0.join(&b' ')).into_owned()
+    }
+}
+
+/// `region-homes`: each prefix, with the name of its region.
+#[derive(Default)]
+pub struct HomeRegions(pub BTreeMap<String, String>);
+
+impl ListValue for HomeRegions {
+    const HINT: &'static str = "PREFIX=REGION";
+
+    fn parse(words: &[&[u8]]) -> Result<Self, Problem> {
+        let mut homes = BTreeMap::new();
+        for word in words.iter().filter(|word| !word.is_empty()) {
+            let pair = str::from_utf8(word).ok().and_then(|it| it.rsplit_once('='));
+            let pair = pair.filter(|(prefix, region)| !prefix.is_empty() && !region.is_empty());
+            let (prefix, region) = pair.ok_or("it takes words PREFIX=REGION")?;
+            SharedPrefixes::parse(&[prefix.as_bytes()])?;
+            check_name(region.as_bytes())?;
+            if homes.insert(prefix.to_owned(), region.to_owned()).is_some() {
+                return Err("a prefix is named twice".into());
+            }
+        }
+        Ok(Self(homes))
+    }
+
+    fn show(&self) -> String {
+        Vec::from_iter(self.0.iter().map(|(prefix, region)| format!("{prefix}={region}"))).join(" ")
     }
 }

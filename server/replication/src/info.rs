@@ -31,6 +31,7 @@ pub(crate) async fn replication(cx: &Context<'_>, replication: &Replication, out
     };
     out.field("master_failover_state", failover);
     out.field("master_starting", u8::from(order.is_starting));
+    out.field("detached", u8::from(replication.is_detached()));
     out.field("sync_objections", replication.counts.objections.load(Ordering::Relaxed));
     of_command_streams(replication, out);
     if let Some(shown) = replication.shown_command_stream() {

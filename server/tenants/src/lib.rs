@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `hosting` | the thread that wakes tenants, and removes dropped ones |
 //! | `importing` | gives a tenant the data of a file |
+//! | `users` | stores the users of tenants with them |
 //! | `commands`, `metrics` | TENANT, and what monitoring sees |
 //! | `feature` | how all that plugs into the core |
 
@@ -21,5 +22,6 @@ pub(crate) mod feature;
 pub(crate) mod hosting;
 pub mod importing;
 pub(crate) mod metrics;
+pub(crate) mod users;
 
 pub use feature::install;

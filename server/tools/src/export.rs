@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io::{IsTerminal, Read, Write};
 use std::path::Path;
 use std::process::ExitCode;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use ferrokit_engine::{EngineUrl, Error, ErrorKind, Result};
@@ -14,6 +15,8 @@ use ferrokit_redis::Store;
 use ferrokit_redis::dump::functions::is_wasm;
 use ferrokit_redis::rdb::{self, Format, RdbError, SaveOptions, Saved, SkipReason, Skipped};
 use ferrokit_server_core::commands::importing::{error_of, file_error};
+use ferrokit_server_core::commands::seams::{Assembly, Copies, Kept, Program};
+use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::persistence::setups::take_setups;
 use ferrokit_server_core::persistence::shard_file::ShardFields;
 use ferrokit_server_core::tenants::Catalog;
@@ -54,12 +57,21 @@ fn run(mut arguments: Arguments, mut modules: Vec<Module>) -> Result<ExitCode> {
     if path.is_none() && std::io::stdout().is_terminal() {
         return Err(arguments.refused("standard output is a terminal"));
     }
+    let program = Rc::clone(&arguments.program);
     let config = arguments.configure()?;
     let host = Host::system(config.settings.io_backend())?;
     let scratch = path.as_deref().and_then(scratch_directory_for);
     let whole = open_to_export(&host, config.settings.engine_to_read(&host)?, scratch)?;
     let engine = Arc::clone(whole.engine());
-    let mut store = host.wait(store_of_tenant(whole, tenant.as_deref()))?;
+    let mut store = match tenant {
+        Some(name) => host.wait(store_of_tenant(&whole, &name))?,
+        None => {
+            // Damage must not keep the keys from being saved.
+            tell_omissions(&*program, &host, &config.settings, &whole)
+                .unwrap_or_else(|error| tell(&format!("the file may lack something: {error}")));
+            whole
+        }
+    };
     if options.keeps_module_values {
         for (_, setup) in take_setups(&mut modules) {
             host.wait(setup(&mut store)).map_err(error_of)?;
@@ -132,21 +144,33 @@ fn scratch_directory_for(file: &Path) -> Option<String> {
     file.parent().filter(|directory| directory.is_dir())?.to_str().map(str::to_owned)
 }
 
-/// `None` is the default tenant.
-async fn store_of_tenant(whole: Store, name: Option<&str>) -> Result<Store> {
+fn tell_omissions(
+    program: &dyn Program,
+    host: &Host,
+    settings: &Arc<Settings>,
+    store: &Store,
+) -> Result<()> {
+    let mut assembly = Assembly::new(host, settings, 1);
+    program.install(&mut assembly)?;
+    let mut kept = host.wait(Kept::list(&assembly.features, store)).map_err(error_of)?;
+    if let Some(lacking) = Kept::left_out(&kept, Copies::FILE) {
+        tell(&format!("left out: {lacking}; --tenant exports a tenant"));
+    }
+    kept.retain(|it| it.copied_by.contains(Copies::FILE));
+    if let Some(ignored) = Kept::left_out(&kept, Copies::REDIS) {
+        tell(&format!("only ferrokit reads: {ignored}"));
+    }
+    Ok(())
+}
+
+async fn store_of_tenant(whole: &Store, name: &str) -> Result<Store> {
     let catalog = Catalog::default();
-    let loaded = catalog.load(&whole).await;
-    let Some(name) = name else {
-        // A damaged catalog must not keep the default tenant from being saved.
-        if let Err(error) = loaded {
-            tell(&format!("the list of the tenants cannot be read: {error}"));
-        } else if let count @ 1.. = catalog.count() {
-            tell(&format!("left out {count} tenants; --tenant exports one of them"));
-        }
-        return Ok(whole);
-    };
-    loaded?;
-    let store = whole.on_partition(catalog.get(name.as_bytes()).map_err(error_of)?.partition)?;
+    catalog.load(whole).await?;
+    let tenant = catalog.get(name.as_bytes()).map_err(error_of)?;
+    if tenant.definition() != Arc::default() {
+        tell("left out: the tenant's quotas, parameters and users");
+    }
+    let store = whole.on_partition(tenant.partition)?;
     store.finish_interrupted_commit().await?;
     Ok(store)
 }

@@ -46,15 +46,17 @@ impl Program for AllFeatures {
         let prefixes = ferrokit_server_federation::install(assembly)?;
         let replication = ferrokit_server_replication::install(assembly);
         let gate = ferrokit_server_cluster::gate(assembly);
-        let regions = ferrokit_server_regions::install(assembly, &replication, gate.clone())?;
+        let regions =
+            ferrokit_server_regions::install(assembly, &replication, &prefixes, gate.clone())?;
         let cluster = ferrokit_server_cluster::install(assembly, gate, &replication, regions);
         ferrokit_server_feeds::install(
             assembly,
             Arc::clone(&replication),
             cluster.clone(),
-            prefixes,
+            Arc::clone(&prefixes),
         )?;
-        ferrokit_server_tenants::install(assembly, replication, cluster, self.modules.clone());
+        let modules = self.modules.clone();
+        ferrokit_server_tenants::install(assembly, replication, cluster, prefixes, modules);
         #[cfg(feature = "studio")]
         assembly.features.push(Arc::clone(&self.studio) as _);
         Ok(())

@@ -30,8 +30,8 @@ const CRATES: &[(&str, &[&str])] = &[
         &["parameters", "state", "forwarding", "routing", "agent", "commands", "shard", "feature"],
     ),
     ("federation", &["parameters", "upstream", "prefixes", "feature"]),
-    ("feeds", &["parameters", "cdc", "pipelines", "delivery", "commands", "feature"]),
-    ("tenants", &["hosting", "importing", "commands", "metrics", "feature"]),
+    ("feeds", &["parameters", "cdc", "pipelines", "delivery", "commands", "parting", "feature"]),
+    ("tenants", &["users", "hosting", "importing", "commands", "metrics", "feature"]),
 ];
 
 fn directory(name: &str) -> PathBuf {

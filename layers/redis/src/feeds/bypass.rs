@@ -15,6 +15,7 @@ use crate::layout::type_name::KeyType;
 use crate::layout::value::Type;
 use crate::listeners::events::ClientId;
 use crate::store::Store;
+use crate::write_path::transaction::{KeySet, Transaction};
 use crate::write_path::{Tally, Write};
 
 /// A file may bring any number, and the next ones must not overflow.
@@ -36,14 +37,44 @@ impl Store {
         self.write_bypassed(WriteBatch::new()).await
     }
 
+    /// Has each feed of a primary begin a new snapshot, as soon as it is open.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn restart_feeds(&self) -> Result<()> {
+        // A shard without slots lists all that it gets.
+        if !self.feeds().await?.iter().any(|feed| feed.has_part) {
+            return Ok(());
+        }
+        let _all_keys = Transaction::begin(self, KeySet::all()).await;
+        self.write_bypassed(WriteBatch::new()).await?;
+        self.recording().is_bypassed.store(true, Ordering::SeqCst);
+        // That wakes the task of the feeds.
+        self.change_readers(|_| {});
+        Ok(())
+    }
+
     /// The definitions of the feeds, for a store that gets the same keys by way of a file or of
     /// Redis. It is empty if there are none, and for a shard, whose parts belong to its slots.
     ///
     /// # Errors
     /// The engine's errors.
     pub async fn export_feeds(&self) -> Result<Vec<u8>> {
+        self.export_definitions(false).await
+    }
+
+    /// The same for a shard, and empty for any other store. Only a cluster can
+    /// [take](crate::transfer::RestoredFeeds) them.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn export_feeds_of_shard(&self) -> Result<Vec<u8>> {
+        self.export_definitions(true).await
+    }
+
+    async fn export_definitions(&self, of_shard: bool) -> Result<Vec<u8>> {
         let definitions = self.read_definitions().await?;
-        if definitions.feeds.is_empty() || definitions.shard.is_some() {
+        if definitions.feeds.is_empty() || definitions.shard.is_some() != of_shard {
             return Ok(Vec::new());
         }
         let lease = read_lease(self).await?.unwrap_or(0);
@@ -113,6 +144,20 @@ impl Store {
         let text =
             format!("ERR these feeds are dropped, because their keys are no streams: {names}");
         Err(Refusal::Text(text.into()))
+    }
+}
+
+impl Feed {
+    /// The feeds in an [export](Store::export_feeds), also in that of a shard.
+    ///
+    /// # Errors
+    /// `Corruption` for other bytes.
+    pub fn all_in(exported: &[u8]) -> Result<Vec<Self>> {
+        if exported.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (_lease, definitions) = exported.split_first_chunk::<8>().ok_or_else(damaged)?;
+        Ok(Definitions::decode(definitions)?.feeds)
     }
 }
 

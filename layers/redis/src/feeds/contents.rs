@@ -260,13 +260,22 @@ async fn old_value(db: &mut Db<'_>, key: &[u8], feeds: usize) -> Result<Vec<u8>>
 }
 
 /// Returns whether the items show the collection.
-async fn push_old_elements(mut collection: Collection<'_>, out: &mut Vec<u8>) -> Result<bool> {
+async fn push_old_elements(collection: Collection<'_>, out: &mut Vec<u8>) -> Result<bool> {
     let bytes_max = collection.piece_bytes_max();
     let mut count = 0;
-    let mut push = |name: &[u8], value: &[u8]| {
+    let push = |name: &[u8], value: &[u8]| {
         count += 1;
         Item::Before(name, value).encode(out);
     };
+    let is_shown = visit_elements(collection, push).await?;
+    Ok(is_shown && count <= STEP_ELEMENTS_MAX && out.len() <= bytes_max)
+}
+
+/// Returns whether the type has names and values for its elements.
+pub(super) async fn visit_elements(
+    mut collection: Collection<'_>,
+    mut push: impl FnMut(&[u8], &[u8]) + Send,
+) -> Result<bool> {
     match collection.kind() {
         Kind::Builtin(Type::Hash | Type::Set) => {
             FIELDS.for_each(&mut collection, &mut |it| push(it.key, it.value)).await?;
@@ -302,5 +311,5 @@ async fn push_old_elements(mut collection: Collection<'_>, out: &mut Vec<u8>) ->
         }
         Kind::Builtin(Type::String | Type::Stream) => return Ok(false),
     }
-    Ok(count <= STEP_ELEMENTS_MAX && out.len() <= bytes_max)
+    Ok(true)
 }

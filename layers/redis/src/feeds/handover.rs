@@ -126,6 +126,10 @@ impl Store {
         let mut db = self.db(DATABASE, ClientId::default(), tally).unnoticed();
         let mut change = db.begin_feed_change().await?;
         change.feeds.retain(|feed| feed.has_part);
+        if let Some(shard) = &mut change.shard {
+            // It belongs to a restore that has failed.
+            shard.arriving.take_if(|handover| handover.slots.is_empty());
+        }
         change.commit(&mut db).await
     }
 

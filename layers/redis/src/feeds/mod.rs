@@ -13,6 +13,7 @@
 //! | `retention` | trims and measures the streams |
 //! | `listing`, `pacing` | the sweep of a snapshot; its wait for the consumers |
 //! | `contents`, `elements` | a whole value as changes; a large one in parts |
+//! | `whole_value` | a present value as one entry |
 //! | `bypass` | feeds that have missed writes, or come from another store |
 //! | `parts`, `markers` | in a cluster: the streams of a shard, and how they follow its slots |
 //! | `handover`, `moved_deadlines` | what travels with the keys of a move |
@@ -38,11 +39,14 @@ mod retention;
 mod ring;
 mod status;
 mod tap;
+mod whole_value;
 mod work;
 
 pub use self::definitions::{FEEDS_MAX, FeedStart, NO_SUCH_FEED};
 pub(crate) use self::handover::Frozen;
 pub(crate) use self::moved_deadlines::key_of_deadline;
+pub(crate) use self::parts::end_of;
 pub use self::status::{FeedStatus, RelayStatus};
+pub use self::whole_value::WholeValue;
 pub use crate::layout::feeds::{Feed, FeedOptions, WhenFull};
 pub use crate::listeners::sharding::Sharding;

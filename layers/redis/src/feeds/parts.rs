@@ -3,6 +3,7 @@
 //! A part is a stream in a slot of the shard. When the shard's slots have changed, one transaction
 //! follows that: it appends the markers, and opens and closes parts. The relay waits for it.
 
+use std::collections::BTreeSet;
 use std::mem::{replace, take};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -197,9 +198,8 @@ impl FeedChange<'_> {
     async fn follow(&mut self, db: &mut Db<'_>, shift: &Shift<'_>) -> Result<()> {
         let mut cuts: Vec<&FeedCut> = shift.handover.iter().flat_map(|it| &it.cuts).collect();
         for mut feed in take(&mut self.feeds) {
-            let index = cuts.iter().position(|cut| cut.feed.name == feed.name);
-            let cut = index.map(|index| cuts.swap_remove(index));
-            self.follow_in(db, &mut feed, shift, cut).await?;
+            let own = Vec::from_iter(cuts.extract_if(.., |cut| cut.feed.name == feed.name));
+            self.follow_in(db, &mut feed, shift, &own).await?;
             self.feeds.push(feed);
         }
         // These feeds were dropped here during the move.
@@ -216,11 +216,12 @@ impl FeedChange<'_> {
         db: &mut Db<'_>,
         feed: &mut Feed,
         shift: &Shift<'_>,
-        cut: Option<&FeedCut>,
+        cuts: &[&FeedCut],
     ) -> Result<()> {
         let Shift { sharding, owned, owns, gained, departed, handover } = shift;
         let mut markers = Vec::new();
-        let mut groups = cut.map(|cut| cut.groups.clone()).unwrap_or_default();
+        let groups = BTreeSet::from_iter(cuts.iter().flat_map(|cut| &cut.groups));
+        let mut groups = Vec::from_iter(groups.into_iter().cloned());
         // No part has the earlier changes of these slots.
         let mut unknown = gained.clone();
         feed.closed.retain(|part| owns(part));
@@ -236,9 +237,12 @@ impl FeedChange<'_> {
                 unknown = owned.clone();
             }
         }
-        if let Some((cut, Handover { slots, .. })) = cut.zip(handover.as_ref()) {
+        if let Some(Handover { slots, .. }) = handover.as_ref().filter(|_| !cuts.is_empty()) {
             unknown = sharding.without(&unknown, slots);
-            markers.push(self.take_cut(db, feed, cut, slots).await?);
+            let slots = if slots.is_empty() { gained } else { slots };
+            for cut in cuts {
+                markers.extend(self.take_cut(db, feed, cut, slots).await?);
+            }
         }
         if !unknown.is_empty() {
             self.list_slots(feed, true, &unknown);
@@ -262,7 +266,7 @@ impl FeedChange<'_> {
         feed: &mut Feed,
         cut: &FeedCut,
         slots: &str,
-    ) -> Result<Marker> {
+    ) -> Result<Option<Marker>> {
         let Feed { stream: parent, closed, .. } = &cut.feed;
         feed.closed.extend_from_slice(closed);
         if closed.contains(parent) {
@@ -273,12 +277,12 @@ impl FeedChange<'_> {
             self.list_slots(feed, has_values, slots);
         }
         let parent = Some(Parent { part: parent.clone(), id: cut.last_id });
-        Ok(Marker::SlotsIn { slots: slots.to_owned(), parent })
+        Ok(cut.feed.has_part.then(|| Marker::SlotsIn { slots: slots.to_owned(), parent }))
     }
 }
 
 /// The last id of a part, and the names of its groups.
-pub(super) fn end_of<'a>(
+pub(crate) fn end_of<'a>(
     db: &'a mut Db<'_>,
     part: &'a [u8],
 ) -> Boxed<'a, (StreamId, Vec<Vec<u8>>)> {

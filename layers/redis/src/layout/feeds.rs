@@ -27,6 +27,7 @@ const HAS_OLD_VALUES: u64 = 2;
 const LACKS_PART: u64 = 4;
 const HAS_LIMITS: u64 = 8;
 const DROPS_ACKNOWLEDGED: u64 = 16;
+const REPEATS_RENAMED: u64 = 32;
 
 /// What a feed does when it has [`max_len`](FeedOptions::max_len) entries, or
 /// [`max_bytes`](FeedOptions::max_bytes).
@@ -60,6 +61,8 @@ pub struct FeedOptions {
     pub drops_acknowledged: bool,
     /// Whether entries also have the old strings and elements.
     pub has_old_values: bool,
+    /// Whether a rename shows the whole value, for consumers that each follow only some keys.
+    pub repeats_renamed: bool,
 }
 
 impl Default for FeedOptions {
@@ -72,6 +75,7 @@ impl Default for FeedOptions {
             max_age: None,
             drops_acknowledged: false,
             has_old_values: false,
+            repeats_renamed: false,
         }
     }
 }
@@ -143,7 +147,8 @@ impl Feed {
             | (u64::from(*has_old_values) * HAS_OLD_VALUES)
             | (u64::from(!self.has_part) * LACKS_PART)
             | (u64::from(options.has_limits()) * HAS_LIMITS)
-            | (u64::from(options.drops_acknowledged) * DROPS_ACKNOWLEDGED);
+            | (u64::from(options.drops_acknowledged) * DROPS_ACKNOWLEDGED)
+            | (u64::from(options.repeats_renamed) * REPEATS_RENAMED);
         for number in [self.id, self.database.0.into(), self.since, *max_len as u64, flags] {
             leb128::push(out, number);
         }
@@ -184,6 +189,7 @@ impl Feed {
             max_age,
             drops_acknowledged: flags & DROPS_ACKNOWLEDGED != 0,
             has_old_values,
+            repeats_renamed: flags & REPEATS_RENAMED != 0,
         };
         Some(Self { database, name, stream, options, id, since, has_part, closed })
     }

@@ -28,6 +28,7 @@ pub(crate) struct Shard {
 /// What the new owner of some slots needs to go on with their feeds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Handover {
+    /// Empty in a restore, which continues the changes of no slot. Only that has several cuts of a feed.
     pub(crate) slots: String,
     pub(crate) cuts: Vec<FeedCut>,
 }
@@ -35,7 +36,8 @@ pub(crate) struct Handover {
 /// The place in the old owner's part after which it has no change of the moved keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FeedCut {
-    /// Its stream is that part. Its closed parts are those that move, perhaps that one too.
+    /// Its stream is that part, unless a restore lacks it. Its closed parts are those that move,
+    /// perhaps that one too.
     pub(crate) feed: Feed,
     pub(crate) last_id: StreamId,
     /// Present if the moved keys have yet to be listed, and `true` if with their values.

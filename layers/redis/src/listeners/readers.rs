@@ -160,7 +160,9 @@ impl Readers {
     /// Whether each reader of `to` knows the value of `from`, so that a rename need not repeat it.
     pub(crate) fn know_renamed(&self, database: KeyspaceId, from: &[u8], to: &[u8]) -> bool {
         self.feeds.iter().filter(|it| it.feed.covers(database, to)).all(|it| {
-            it.feed.covers(database, from) && !it.counters.is_listing.load(Ordering::SeqCst)
+            it.feed.covers(database, from)
+                && !it.feed.options.repeats_renamed
+                && !it.counters.is_listing.load(Ordering::SeqCst)
         })
     }
 }

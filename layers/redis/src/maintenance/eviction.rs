@@ -57,7 +57,7 @@ impl Store {
             Box::pin(self.reclaim_step(tally)).await?;
             return Ok(EvictionStep::Searching);
         }
-        if self.shares_all() {
+        if !self.evicts_shared_keys() && self.shares_all() {
             return Ok(EvictionStep::Exhausted);
         }
         let has_expiries = |id| self.may_expire(id);
@@ -91,7 +91,8 @@ impl Store {
             return Ok(EvictionStep::Searching);
         }
         let mut outside = self.db(victim.keyspace, ClientId::default(), tally).without_touching();
-        if self.shares(victim.keyspace, &victim.key) {
+        let is_shared = self.shares(victim.keyspace, &victim.key);
+        if is_shared && !self.evicts_shared_keys() {
             // The look removes a key that has expired. Any other counts as used, or the shared keys
             // would soon have all the lowest ranks.
             if unless_damaged(outside.has(&victim.key).await)? == Some(true) {
@@ -99,7 +100,7 @@ impl Store {
             }
             return Ok(EvictionStep::Searching);
         }
-        let is_recorded = self.coverage(victim.keyspace, &victim.key).is_recorded;
+        let is_recorded = is_shared || self.coverage(victim.keyspace, &victim.key).is_recorded;
         let mut scope = match is_recorded {
             true => outside.begin(outside.key_set([&*victim.key])).await,
             false => Scope(None),
@@ -110,6 +111,7 @@ impl Store {
                 return Ok(EvictionStep::Searching);
             }
             transaction.overlay().described.is_upkeep = true;
+            transaction.overlay().described.is_shared_upkeep = is_shared;
             transaction.overlay().described.cause = Some("evicted");
         }
         let mut db = outside.within(&mut scope);

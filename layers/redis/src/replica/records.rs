@@ -16,7 +16,12 @@ use crate::write_path::INTENT_KEY;
 /// The record that a replica writes with each batch of its primary.
 pub const POSITION_KEY: &[u8] = b"position";
 
-/// An entry of [`METADATA`] that says how recent the data are. Every copy of them gets it.
+/// The record of the directory in which the store was last used: 8 bytes, little-endian.
+const DIRECTORY_KEY: &[u8] = b"directory";
+/// Stands for a directory that no store has.
+const FOREIGN_DIRECTORY: u64 = u64::MAX;
+
+/// An entry of [`METADATA`] that says what the data descend from. Every copy of them gets it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LineageRecord {
@@ -24,6 +29,8 @@ pub enum LineageRecord {
     Epochs,
     /// How far the last one has come.
     Tick,
+    /// Why the data must not act as their original, or nothing.
+    Detachment,
 }
 
 impl LineageRecord {
@@ -31,11 +38,12 @@ impl LineageRecord {
         match self {
             Self::Epochs => b"epochs",
             Self::Tick => b"tick",
+            Self::Detachment => b"detached",
         }
     }
 }
 
-/// Whether a delta only changes a [`LineageRecord`].
+/// Whether a delta only changes the epochs or the tick.
 #[inline]
 pub fn is_lineage(delta: &Delta<'_>) -> bool {
     let keys = [LineageRecord::Epochs.key(), LineageRecord::Tick.key()];
@@ -156,6 +164,36 @@ impl Store {
         let options = WriteOptions::with_durability(self.durability().max(least)).applied();
         // A full device must not stop the full sync or the failover that relieves it.
         shrinking(true, self.commit_deltas(&deltas, &options)).await
+    }
+
+    /// A number for the directory in which the store was last used. A copy still has that of its
+    /// original.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn last_directory(&self) -> Result<Option<u64>> {
+        let stored = self.replication_record(DIRECTORY_KEY).await?;
+        Ok(stored.map(|bytes| bytes.try_into().map_or(FOREIGN_DIRECTORY, u64::from_le_bytes)))
+    }
+
+    /// Replaces that number. An engine with too few keyspaces keeps none.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn set_last_directory(&self, directory: u64) -> Result<()> {
+        if !self.has_keyspace(REPLICATION) {
+            return Ok(());
+        }
+        let record = (DIRECTORY_KEY, Some(&directory.to_le_bytes()[..]));
+        self.committed(self.set_replication_records(&[record], Durability::Os).await?).await
+    }
+
+    /// Records that the data have come from another store, as by a file.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn note_copied(&self) -> Result<()> {
+        self.set_last_directory(FOREIGN_DIRECTORY).await
     }
 
     /// Returns a record of the lineage.

@@ -13,9 +13,10 @@
 //! | SADD of a member, ZADD of its score | `sadd`, `zadd`: `Unchanged` |
 //! | RENAME | the whole value and a `del`, never a `rename` |
 //!
-//! It gets only creations, updates and deletions. Expiry is none of these, and a shared key is never
-//! evicted. A write without a merge rule is [refused](Store::no_merge).
+//! It gets only creations, updates and deletions. Expiry is none of these, but an
+//! [eviction](Store::set_shared_eviction) is a deletion. A write without a merge rule is [refused](Store::no_merge).
 
+mod flush;
 mod record;
 
 use std::sync::Arc;

@@ -171,6 +171,11 @@ impl Store {
         self.add_follower(Queue::new(database, Vec::new(), Some(name)))
     }
 
+    /// Whether a [follower](Self::follow) of a database has such a prefix.
+    pub fn follows_any(&self, database: KeyspaceId, is_meant: &dyn Fn(&[u8]) -> bool) -> bool {
+        self.listeners.followers.has_prefix(database, is_meant)
+    }
+
     fn add_follower(&self, queue: Queue) -> Result<Follower> {
         if self.evicts_by_itself() {
             let why = "an engine with a data_limit evicts keys unnoticed: use maxmemory";

@@ -290,7 +290,7 @@ pub fn region_chunk(record: &[u8]) -> Vec<u8> {
     metadata_chunk(RESTORED_REGION_KEY, record)
 }
 
-fn metadata_chunk(key: &[u8], value: &[u8]) -> Vec<u8> {
+pub(super) fn metadata_chunk(key: &[u8], value: &[u8]) -> Vec<u8> {
     let mut chunk = Vec::new();
     encode_delta(&mut chunk, &delta_of(METADATA, key, Some(value)));
     encode_batch_end(&mut chunk, ChangePosition::default());

@@ -19,6 +19,7 @@ mod feed;
 mod history;
 mod import;
 mod partitions;
+mod restored_feeds;
 
 use ferrokit_engine::{CommitTicket, Durability, KeyspaceId, KvEngineExt, WriteOptions, shrinking};
 use ferrokit_protocol::refusal::Result;
@@ -28,6 +29,7 @@ pub use self::feed::VisibleFeed;
 pub use self::history::KeptLog;
 pub use self::import::Import;
 pub use self::partitions::Portion;
+pub use self::restored_feeds::RestoredFeeds;
 pub use crate::concurrency::reservation::Selection;
 use crate::layout::keyspaces::{SHARD, SPOOL, delta_of};
 use crate::listeners::events::ClientId;

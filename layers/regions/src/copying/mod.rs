@@ -12,6 +12,7 @@
 
 mod adopt;
 mod arrival;
+mod census;
 mod late;
 mod lists;
 mod part;
@@ -22,7 +23,9 @@ mod strip;
 mod sweep;
 mod visit;
 
+pub(crate) use census::{Census, Question};
 pub use receiver::Receiver;
 pub use shareable::check_shareable;
 pub(crate) use source::Bookmark;
 pub use source::Source;
+pub(crate) use sweep::{Name, Sweep};

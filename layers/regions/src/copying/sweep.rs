@@ -13,11 +13,11 @@ use crate::state::wire::{Wire, wire_fields};
 
 pub(super) const SWEPT_ENTRIES: usize = 256;
 
-pub(super) type Name = (KeyspaceId, Bytes);
+pub(crate) type Name = (KeyspaceId, Bytes);
 
 /// The default is the start. A key may come twice.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Sweep {
+pub(crate) struct Sweep {
     /// `None` while it is in the shadows.
     database: Option<KeyspaceId>,
     cursor: SweepCursor,
@@ -58,7 +58,7 @@ impl Wire for Name {
 
 impl Sweep {
     /// A sweep that skips the shadows.
-    pub(super) fn of_values() -> Self {
+    pub(crate) fn of_values() -> Self {
         Self { database: Some(KeyspaceId(0)), cursor: SweepCursor::start() }
     }
 

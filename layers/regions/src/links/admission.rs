@@ -1,5 +1,6 @@
 //! Decides which mesh two regions have after `REGION ADD`.
 
+use super::handshake::Meeting;
 use super::message::Greeting;
 use crate::Result;
 use crate::crdt::{Epoch, Writer};
@@ -10,12 +11,18 @@ const MEMBERS_MAX: usize = 64;
 /// was not reachable needs months of writes to be further ahead.
 const FOUNDING_EPOCHS: u64 = 1 << 20;
 
-/// One of the two regions.
+/// The primaries of one of the two regions.
+pub(super) struct Party {
+    /// The one that is locked for the addition.
+    pub(super) speaker: Meeting,
+    /// The others that have answered.
+    pub(super) others: Vec<Meeting>,
+}
+
+/// What they have said.
 pub(super) struct Side<'a> {
-    /// The primary that is locked for the addition.
-    pub(super) speaker: &'a Greeting,
-    /// The other primaries that have answered.
-    pub(super) others: &'a [Greeting],
+    speaker: &'a Greeting,
+    others: &'a [Meeting],
 }
 
 /// The outcome of an addition.
@@ -23,11 +30,26 @@ pub(super) struct Admission {
     pub(super) mesh: Mesh,
     /// Whether the region that got the command is the one that joins.
     pub(super) is_own_guest: bool,
+    pub(super) hazards: Hazards,
 }
 
-impl Side<'_> {
+/// How an older value could replace a newer one.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Hazards {
+    /// Both sides have data of their own, and those of the guest yield.
+    pub(super) adopts: bool,
+    /// The guest returns, and the host has forgotten the times of its changes since. So a late
+    /// change of the guest wins.
+    pub(super) has_forgotten: bool,
+}
+
+impl<'a> Side<'a> {
+    pub(super) fn of(party: &'a Party) -> Self {
+        Self { speaker: &party.speaker.peer, others: &party.others }
+    }
+
     fn primaries(&self) -> impl Iterator<Item = &Greeting> {
-        self.others.iter().chain([self.speaker])
+        self.others.iter().map(|meeting| &meeting.peer).chain([self.speaker])
     }
 
     fn has_data(&self) -> bool {
@@ -47,15 +69,22 @@ impl Side<'_> {
     }
 }
 
-/// `new_id` is for a mesh that has to be founded.
-pub(super) fn admit(own: &Side<'_>, other: &Side<'_>, new_id: u64) -> Result<Admission> {
+/// `new_id` is for a mesh that has to be founded. Of two regions without peers, `kept` is the host.
+pub(super) fn admit(
+    own: &Side<'_>,
+    other: &Side<'_>,
+    kept: Option<&str>,
+    new_id: u64,
+) -> Result<Admission> {
     let is_same = own.speaker.mesh.id == other.speaker.mesh.id;
     let mut joined = own.speaker.mesh.clone();
     joined.join(&other.speaker.mesh);
     let is_member = |side: &Side<'_>| is_same && joined.has(&side.speaker.name);
     let is_own_guest = match (is_member(own), is_member(other)) {
-        (true, true) => return Ok(Admission { mesh: joined, is_own_guest: true }),
-        (false, false) => joins_stranger(own, other)?,
+        (true, true) => {
+            return Ok(Admission { mesh: joined, is_own_guest: true, hazards: Hazards::default() });
+        }
+        (false, false) => joins_stranger(own, other, kept)?,
         (is_own_member, _) => !is_own_member,
     };
     let (guest, host) = if is_own_guest { (own, other) } else { (other, own) };
@@ -71,21 +100,28 @@ pub(super) fn admit(own: &Side<'_>, other: &Side<'_>, new_id: u64) -> Result<Adm
     if !mesh.has_peers_of(&host.speaker.name) {
         found(&mut mesh, host, guest, new_id);
     }
-    if mesh.id == guest.speaker.mesh.id {
+    let returns = mesh.id == guest.speaker.mesh.id;
+    if returns {
         check_return(guest.speaker, host.speaker, joined.standing(name).removed_in)?;
     }
+    let has_left = keeps_data(guest.speaker);
+    let is_outdated =
+        guest.speaker.data_round().is_outdated_by(host.speaker.round.max(mesh.founded));
+    let hazards = Hazards {
+        adopts: (!returns || has_left) && guest.has_data() && host.has_data(),
+        has_forgotten: returns && (has_left || is_outdated),
+    };
     guest.add_to(&mut mesh);
     if mesh.peers_of(name).count() >= MEMBERS_MAX {
         return Err(failure(format!("a mesh has at most {MEMBERS_MAX} regions")));
     }
-    Ok(Admission { mesh, is_own_guest })
+    Ok(Admission { mesh, is_own_guest, hazards })
 }
 
 /// A removed region gives up its data for that of the members, so theirs must not be older.
 fn check_return(guest: &Greeting, host: &Greeting, removed_in: Round) -> Result<()> {
     let name = &guest.name;
-    let keeps_data = !guest.has_peers() && !guest.mesh.has_removed(name);
-    if keeps_data || !removed_in.min(host.data_round()).is_outdated_by(guest.data_round()) {
+    if keeps_data(guest) || !removed_in.min(host.data_round()).is_outdated_by(guest.data_round()) {
         return Ok(());
     }
     Err(failure(format!(
@@ -95,14 +131,20 @@ fn check_return(guest: &Greeting, host: &Greeting, removed_in: Round) -> Result<
     )))
 }
 
+/// Returns whether a region that returns has left by itself, and so brings its data as a newcomer.
+fn keeps_data(guest: &Greeting) -> bool {
+    !guest.has_peers() && !guest.mesh.has_removed(&guest.name)
+}
+
 /// Returns whether `own` joins `other`, rather than the other way round.
-fn joins_stranger(own: &Side<'_>, other: &Side<'_>) -> Result<bool> {
+fn joins_stranger(own: &Side<'_>, other: &Side<'_>, kept: Option<&str>) -> Result<bool> {
     match (own.speaker.has_peers(), other.speaker.has_peers()) {
         (true, true) => Err(failure(format!(
             "regions {} and {} belong to different meshes: one must first leave its own, by \
              REGION REMOVE with its name",
             own.speaker.name, other.speaker.name
         ))),
+        (false, false) if kept.is_some() => Ok(kept != Some(&own.speaker.name)),
         (false, false) => Ok(other.has_data() || !own.has_data()),
         (has_own_peers, _) => Ok(!has_own_peers),
     }

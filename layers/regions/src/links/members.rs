@@ -11,10 +11,11 @@ use ferrokit_redis::Refusal;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::time::{sleep, timeout};
 
-use super::admission::{Side, admit};
+use super::admission::{Party, Side, admit};
+use super::examination::{Consent, examine};
 use super::framing::Connection;
 use super::handshake::Meeting;
-use super::message::{Greeting, Message, unexpected};
+use super::message::{Message, unexpected};
 use super::primary::reason;
 use super::{PeerState, Primary};
 use crate::Result;
@@ -28,7 +29,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const PIPE_BYTES: usize = 64 << 10;
 
 impl Primary {
-    pub(crate) fn add(self: Arc<Self>, address: String) -> BoxFuture<'static, Result<()>> {
+    pub(crate) fn add(
+        self: Arc<Self>,
+        address: String,
+        consent: Consent,
+    ) -> BoxFuture<'static, Result<()>> {
         Box::pin(async move {
             let first = self.meet(&address, "", None).await?;
             let name = first.peer.name.clone();
@@ -48,7 +53,7 @@ impl Primary {
                 Ok(())
             })
             .await?;
-            if let Err(error) = Box::pin(self.negotiate(first)).await {
+            if let Err(error) = Box::pin(self.negotiate(first, &consent)).await {
                 self.update(&|record| {
                     record.routes.insert(name.clone(), routes.clone());
                     record.routes.retain(|_, routes| !routes.is_empty());
@@ -106,48 +111,56 @@ impl Primary {
         Ok(())
     }
 
-    /// Acts as a speaker, if the other server asks for that.
+    /// Answers the questions before an addition. Acts as a speaker, if the other server asks for that.
     pub(super) async fn serve_addition(&self, mut connection: Connection) -> Result<()> {
         connection.input.silence_max = LOCK_WAIT_MAX;
-        let Ok(Message::Lock) = connection.receive().await else { return Ok(()) };
-        let _admission = self.admission.lock().await;
-        loop {
-            connection.send(&Message::Greeting(Box::new(self.greeting().await?))).await?;
-            let Ok(request) = connection.receive().await else { return Ok(()) };
-            let Message::Enter(mesh) = request else { return Err(unexpected()) };
-            if let Err(error) = self.enter(&mesh).await {
-                return connection.send(&Message::Refusal(reason(&error))).await;
-            }
+        let mut admission = None;
+        while let Ok(request) = connection.receive().await {
+            let answer = match request {
+                Message::Lock if admission.is_none() => {
+                    admission = Some(self.admission.lock().await);
+                    Message::Greeting(Box::new(self.greeting().await?))
+                }
+                Message::Enter(mesh) if admission.is_some() => match self.enter(&mesh).await {
+                    Ok(()) => Message::Greeting(Box::new(self.greeting().await?)),
+                    Err(error) => return connection.send(&Message::Refusal(reason(&error))).await,
+                },
+                Message::Question(question) => {
+                    Message::Census(Box::pin(self.take_census(question)).await?)
+                }
+                Message::Seen(_) => Message::Seen(self.all_seen()),
+                _ => return Err(unexpected()),
+            };
+            connection.send(&answer).await?;
         }
+        Ok(())
     }
 
-    async fn negotiate(self: &Arc<Self>, first: Meeting) -> Result<()> {
+    async fn negotiate(self: &Arc<Self>, first: Meeting, consent: &Consent) -> Result<()> {
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
         self.accept(Box::new(far));
         let itself = self.meet_on(Box::new(near), "", None).await?;
         let (own, other) = tokio::join!(self.survey(itself), self.survey(first));
-        let (mut own, own_shards) = own?;
-        let (mut other, other_shards) = other?;
-        let mut speakers = [&mut own, &mut other];
+        let mut own = own?;
+        let mut other = other?;
+        let mut speakers = [&mut own.speaker, &mut other.speaker];
         sort::by(&mut speakers, |one, other| one.peer.name.cmp(&other.peer.name));
         for speaker in speakers {
             speaker.connection.input.silence_max = LOCK_WAIT_MAX;
             speaker.ask(Message::Lock).await?;
         }
-        let admission = admit(
-            &Side { speaker: &own.peer, others: &own_shards },
-            &Side { speaker: &other.peer, others: &other_shards },
-            self.store.env().random.next_u64().max(1),
-        )?;
+        let new_id = self.store.env().random.next_u64().max(1);
+        let admission = admit(&Side::of(&own), &Side::of(&other), consent.kept(), new_id)?;
         let (mut guest, mut host) =
             if admission.is_own_guest { (own, other) } else { (other, own) };
-        host.ask(Message::Enter(admission.mesh)).await?;
-        guest.ask(Message::Enter(host.peer.mesh.clone())).await?;
-        self.enter(&guest.peer.mesh).await
+        Box::pin(examine(&mut guest, &mut host, admission.hazards, consent)).await?;
+        host.speaker.ask(Message::Enter(admission.mesh)).await?;
+        guest.speaker.ask(Message::Enter(host.speaker.peer.mesh.clone())).await?;
+        self.enter(&guest.speaker.peer.mesh).await
     }
 
-    /// Asks all primaries of a server's region. Returns its speaker, and the others' greetings.
-    async fn survey(&self, first: Meeting) -> Result<(Meeting, Vec<Greeting>)> {
+    /// Asks all primaries of a server's region.
+    async fn survey(&self, first: Meeting) -> Result<Party> {
         let name = first.peer.name.clone();
         let record = self.record();
         let addresses = first.peer.servers.other_primaries().map(|it| record.route(&name, it));
@@ -160,7 +173,7 @@ impl Primary {
         let speaker = meetings.pop();
         let speaker =
             speaker.ok_or_else(|| failure(format!("no primary of region {name} answers")))?;
-        Ok((speaker, meetings.into_iter().map(|meeting| meeting.peer).collect()))
+        Ok(Party { speaker, others: meetings })
     }
 
     async fn enter(&self, mesh: &Mesh) -> Result<()> {

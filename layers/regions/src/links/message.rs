@@ -7,7 +7,7 @@ use ferrokit_redis::Refusal;
 
 use super::Servers;
 use super::framing::CONTROL_BYTES_MAX;
-use crate::copying::Bookmark;
+use crate::copying::{Bookmark, Census, Question};
 use crate::crdt::{Epoch, Time, Writer};
 use crate::state::wire::{Wire, wire_fields};
 use crate::state::{Heard, Mesh, Round, Scope, Slots, Stale, failure, is_name};
@@ -65,6 +65,11 @@ messages! {
     12 Copied,
     /// The link ends without a failure.
     13 Bye,
+    /// Precedes an addition that may replace values. An earlier release ends the connection.
+    14 Question(question: Question),
+    15 Census(census: Census),
+    /// Asks for all changes that have reached the store, and answers that.
+    16 Seen(seen: Heard),
 }
 
 #[derive(Debug)]
@@ -178,7 +183,7 @@ wire_fields!(Beat: wanted, wall_ms, monotonic_ms, echo_ms);
 
 impl Message {
     pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
-        let has_keys = matches!(bytes, [0 | 1, ..]);
+        let has_keys = matches!(bytes, [0 | 1 | 14 | 15, ..]);
         if !has_keys && bytes.len() > CONTROL_BYTES_MAX {
             return None;
         }

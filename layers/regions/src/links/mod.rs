@@ -3,6 +3,7 @@
 mod admission;
 mod copier;
 mod dialer;
+mod examination;
 mod framing;
 mod handshake;
 mod link;
@@ -24,6 +25,7 @@ mod status;
 mod tasks;
 mod upkeep;
 
+pub(crate) use examination::Consent;
 pub use handshake::redirect;
 pub use options::{Options, Tuning};
 pub(crate) use primary::Primary;

@@ -1,8 +1,11 @@
 //! Derives the status, and the answer of `REGION WAIT`, from the sessions.
 
+use ferrokit_engine::KeyspaceId;
+
 use super::primary::State;
 use super::sessions::Session;
 use super::{PeerState, PeerStatus, Primary, Status};
+use crate::Scope;
 use crate::state::Acknowledged;
 
 const REMOVED: &str = "this region was removed, and keeps its writes for a new REGION ADD; \
@@ -29,17 +32,32 @@ impl Primary {
         }
     }
 
-    /// Returns how many other regions have all commits before a position.
-    pub(crate) fn confirmed(&self, position: u64) -> usize {
+    /// Returns how many other regions have all commits before a position, and share the key.
+    pub(crate) fn confirmed(&self, position: u64, key: Option<(KeyspaceId, &[u8])>) -> usize {
         let state = self.state();
-        let confirmed = state.record.peers().map(|(name, _)| state.sessions.confirmed_by(name));
+        let shares =
+            |scope: &Scope| key.is_none_or(|(database, key)| scope.contains(database, key));
+        let sharing = state.record.peers().filter(|(_, about)| shares(&about.scope));
+        let confirmed = sharing.map(|(name, _)| state.sessions.confirmed_by(name));
         confirmed.filter(|confirmed| *confirmed >= Some(position)).count()
     }
 
-    pub(crate) async fn wait(&self, position: u64, regions: usize) -> usize {
+    /// Returns how many other regions share a key, and how many there are.
+    pub(crate) fn count_sharing(&self, database: KeyspaceId, key: &[u8]) -> (usize, usize) {
+        let state = self.state();
+        let sharing = state.record.peers().filter(|(_, about)| about.scope.contains(database, key));
+        (sharing.count(), state.record.peers().count())
+    }
+
+    pub(crate) async fn wait(
+        &self,
+        position: u64,
+        key: Option<(KeyspaceId, &[u8])>,
+        regions: usize,
+    ) -> usize {
         loop {
             let acknowledged = self.acknowledged.notified();
-            let confirmed = self.confirmed(position);
+            let confirmed = self.confirmed(position, key);
             if confirmed >= regions {
                 return confirmed;
             }

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use ferrokit_engine::KeyspaceId;
 use ferrokit_redis::Store;
 use futures_util::future::BoxFuture;
 
 use crate::Result;
 use crate::copying::check_shareable;
-use crate::links::{Options, Primary, Site, Status, Stream, Tuning};
+use crate::links::{Consent, Options, Primary, Site, Status, Stream, Tuning};
 use crate::state::{Counters, Record, Round, Scope, failure, is_name};
 
 /// One run of a primary in its region. Only [`run`](Self::run) needs a tokio runtime with timers.
@@ -39,9 +40,20 @@ impl Region {
         self.primary.accept(stream);
     }
 
-    /// Links this region with the one at `host:port`. A copy may still run afterwards.
+    /// Links this region with the one at `host:port`, even if an older value may replace a newer one.
+    /// A copy may still run afterwards.
     pub async fn add(&self, address: &str) -> Result<()> {
-        self.primary.tasks.call(Arc::clone(&self.primary).add(address.to_owned())).await
+        self.add_with(address, Consent::Any).await
+    }
+
+    /// Like [`add`](Self::add), but refuses where nothing tells which of two values is newer, unless
+    /// `kept` names the region whose values are to stay.
+    pub async fn add_carefully(&self, address: &str, kept: Option<&str>) -> Result<()> {
+        self.add_with(address, kept.map_or(Consent::None, |it| Consent::Keep(it.to_owned()))).await
+    }
+
+    async fn add_with(&self, address: &str, consent: Consent) -> Result<()> {
+        self.primary.tasks.call(Arc::clone(&self.primary).add(address.to_owned(), consent)).await
     }
 
     /// Removes a region from the mesh. With its own name, this one leaves.
@@ -61,12 +73,33 @@ impl Region {
 
     /// Returns how many other regions have all writes before a position.
     pub fn confirmed(&self, position: u64) -> usize {
-        self.primary.confirmed(position)
+        self.primary.confirmed(position, None)
     }
 
     /// Waits until [`confirmed`](Self::confirmed) is at least `regions`, or the region is closed.
     pub async fn wait(&self, position: u64, regions: usize) -> usize {
-        self.primary.wait(position, regions).await
+        self.primary.wait(position, None, regions).await
+    }
+
+    /// As [`confirmed`](Self::confirmed), but counts only the regions that share a key.
+    pub fn confirmed_for(&self, position: u64, database: KeyspaceId, key: &[u8]) -> usize {
+        self.primary.confirmed(position, Some((database, key)))
+    }
+
+    /// As [`wait`](Self::wait), but counts only the regions that share a key.
+    pub async fn wait_for(
+        &self,
+        position: u64,
+        database: KeyspaceId,
+        key: &[u8],
+        regions: usize,
+    ) -> usize {
+        self.primary.wait(position, Some((database, key)), regions).await
+    }
+
+    /// Returns how many other regions share a key, and how many there are.
+    pub fn count_sharing(&self, database: KeyspaceId, key: &[u8]) -> (usize, usize) {
+        self.primary.count_sharing(database, key)
     }
 
     /// Changes the options.
@@ -118,6 +151,18 @@ pub async fn stored(store: &Store) -> Result<Option<(String, Scope)>> {
     Ok(Record::load(store).await?.map(|record| (record.name, record.scope)))
 }
 
+/// Returns whether a store would dial other regions, if it were opened as the region `name`.
+pub async fn is_linked(store: &Store, name: &str) -> Result<bool> {
+    Ok(load_record(store, name).await?.is_some_and(|record| !record.is_alone()))
+}
+
+async fn load_record(store: &Store, name: &str) -> Result<Option<Record>> {
+    match Record::load_restored(store, name).await? {
+        None => Record::load(store).await,
+        restored => Ok(restored),
+    }
+}
+
 /// Returns the store's record, or a new one. Keys that become shared must have a merge rule.
 fn find_record<'a>(store: &'a Store, options: &'a Options) -> BoxFuture<'a, Result<Record>> {
     Box::pin(async move {
@@ -127,10 +172,7 @@ fn find_record<'a>(store: &'a Store, options: &'a Options) -> BoxFuture<'a, Resu
                 "the name of a region has 1 to 64 letters, digits, '-', '_' or '.'",
             ));
         }
-        let mut found = Record::load_restored(store, name).await?;
-        if found.is_none() {
-            found = Record::load(store).await?;
-        }
+        let found = load_record(store, name).await?;
         let new = || Record { name: name.clone(), round: Round::FIRST, ..Record::default() };
         let record = found.unwrap_or_else(new);
         if record.name != *name {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::instrument::WithSubscriber;
 use tracing::subscriber::NoSubscriber;
 
-use self::producer::{Outcome, Producer};
+use self::producer::{Outcome, Producer, Spread};
 pub(crate) use self::settings::Settings;
 use crate::{Batch, Error, ErrorKind, Sink};
 
@@ -46,12 +46,13 @@ impl Kafka {
         })
     }
 
-    async fn attempt(&mut self, batch: Batch<'_>) -> Result<(), Error> {
+    async fn attempt(&mut self, batch: Batch<'_>, spread: Spread) -> Result<(), Error> {
         let mut messages = Vec::from_iter(batch.messages);
         let mut pauses = RETRY_PAUSES_MS.map(Duration::from_millis).into_iter();
         loop {
             let producer = self.take_producer().await?;
-            let Outcome { unsent, mut failures, pause } = producer.produce(&batch, &messages).await;
+            let Outcome { unsent, mut failures, pause } =
+                producer.produce(&batch, &messages, spread).await;
             self.muted_until = Instant::now() + pause.min(RETRY_AFTER_MAX);
             if failures.iter().all(|failure| failure.error.kind == ErrorKind::Rejected) {
                 self.producer = Some(producer);
@@ -62,7 +63,9 @@ impl Kafka {
                 Some(retry_pause) => sleep(retry_pause.max(pause)).await,
                 None => return Err(failure.error),
             }
-            messages = unsent;
+            if spread == Spread::ByKey {
+                messages = unsent;
+            }
         }
     }
 
@@ -72,11 +75,8 @@ impl Kafka {
             None => Producer::connect(&self.settings).await,
         }
     }
-}
 
-#[async_trait(?Send)]
-impl Sink for Kafka {
-    async fn send(&mut self, batch: Batch<'_>) -> Result<(), Error> {
+    async fn deliver(&mut self, batch: Batch<'_>, spread: Spread) -> Result<(), Error> {
         // The pause may be longer than an attempt can take.
         let pause = self.muted_until.saturating_duration_since(Instant::now());
         if !pause.is_zero() {
@@ -86,8 +86,19 @@ impl Sink for Kafka {
         }
         let limit = self.timeout;
         // rskafka would log each connection. The caller logs the outcome.
-        let attempt = self.attempt(batch).with_subscriber(NoSubscriber::new());
+        let attempt = self.attempt(batch, spread).with_subscriber(NoSubscriber::new());
         let outcome = timeout(limit, attempt).await;
         outcome.map_err(|_| Error::unavailable("no answer within timeout_ms"))?
+    }
+}
+
+#[async_trait(?Send)]
+impl Sink for Kafka {
+    async fn send(&mut self, batch: Batch<'_>) -> Result<(), Error> {
+        self.deliver(batch, Spread::ByKey).await
+    }
+
+    async fn send_to_all(&mut self, batch: Batch<'_>) -> Result<(), Error> {
+        self.deliver(batch, Spread::ToAll).await
     }
 }

@@ -29,6 +29,13 @@ pub(super) struct Producer {
     pub(super) connected_at: Instant,
 }
 
+/// Which partitions get a message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Spread {
+    ByKey,
+    ToAll,
+}
+
 /// What has become of some messages.
 #[derive(Default)]
 pub(super) struct Outcome<'m> {
@@ -76,13 +83,20 @@ impl Producer {
         &self,
         batch: &Batch<'_>,
         messages: &[&'m Message],
+        spread: Spread,
     ) -> Outcome<'m> {
         let mut by_leader: BTreeMap<i32, Partitioned<'m>> = BTreeMap::new();
         for message in messages {
             let key = message.key.as_deref().unwrap_or(batch.origin);
-            let partition = partition_of(key, self.leaders.len());
-            let partitioned = by_leader.entry(self.leaders[partition]).or_default();
-            partitioned.entry(partition as i32).or_default().push(message);
+            let own = partition_of(key, self.leaders.len());
+            let partitions = match spread {
+                Spread::ByKey => own..own + 1,
+                Spread::ToAll => 0..self.leaders.len(),
+            };
+            for partition in partitions {
+                let partitioned = by_leader.entry(self.leaders[partition]).or_default();
+                partitioned.entry(partition as i32).or_default().push(message);
+            }
         }
         let requests = by_leader.iter().map(|(id, it)| self.produce_to(*id, it, batch.sent_at_ms));
         // All requests end before the next attempt, which could otherwise overtake one.

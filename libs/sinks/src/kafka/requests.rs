@@ -75,7 +75,7 @@ fn record_of(message: &Message, offset_delta: i32) -> Record {
         timestamp_delta: 0,
         offset_delta,
         key: message.key.clone(),
-        value: Some(value),
+        value: (!message.fields.is_empty()).then_some(value),
         headers: vec![id],
     }
 }

@@ -95,6 +95,7 @@ async fn take_step(cx: &mut Context<'_>, mode: &Mode, agent: &Agent) -> Outcome 
         return renew_tenant(cx, mode, None).await;
     } else if is("end", 3) {
         agent.finish_restore(*begun?).await.map_err(error)?;
+        mode.cluster()?.replication.note_copy(cx.services).await?;
         return renew_region(cx.services, &mode.cluster()?.regions).await;
     } else {
         return Err(Refusal::SYNTAX);

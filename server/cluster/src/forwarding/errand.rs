@@ -17,8 +17,16 @@ pub struct Errand {
     pub(crate) may_block: bool,
     /// Present if the one part goes to every shard. It then makes the reply.
     pub(crate) gather: Option<Gather>,
-    /// Such a part also goes to the shards without slots, whose answers do not count.
-    pub(crate) reaches_empty_shards: bool,
+    pub(crate) empty_shards: EmptyShards,
+}
+
+/// What such a part does about the shards without slots. Their answers never count.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EmptyShards {
+    Skipped,
+    /// Those that can be reached get it after the others.
+    Tried,
+    Needed,
 }
 
 /// The commands for one server. The reply of the last one counts.
@@ -77,7 +85,14 @@ pub fn take_string<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
 
 impl Errand {
     pub fn new(parts: Vec<Part>, merge: Merge, writes: bool) -> Self {
-        Self { parts, merge, writes, may_block: false, gather: None, reaches_empty_shards: false }
+        Self {
+            parts,
+            merge,
+            writes,
+            may_block: false,
+            gather: None,
+            empty_shards: EmptyShards::Skipped,
+        }
     }
 
     pub(crate) fn is_wait(&self) -> bool {

@@ -16,7 +16,7 @@ use ferrokit_slots::{NodeId, Slot, slot_of};
 
 use super::decisions::Demand;
 use super::session::Routing;
-use crate::forwarding::errand::{Errand, Merge, Part, Target};
+use crate::forwarding::errand::{EmptyShards, Errand, Merge, Part, Target};
 
 const NOT_IN_TRANSACTION: Refusal = Refusal::text(
     "ERR this command asks all shards of the cluster, so a transaction or a script cannot run it",
@@ -124,8 +124,12 @@ pub(super) fn scatter(
     words.extend(further.iter().map(Vec::as_slice));
     let part = Part::new(Target::Shard(0)).with(words);
     let errand = Errand::new(vec![part], Merge::Any, cx.entry.flags.contains(Flags::WRITE));
-    let reaches_empty_shards = cx.entry.treatment.contains(Treatment::ON_EMPTY_SHARDS);
-    send(routing, cx, Errand { gather: Some(gather), reaches_empty_shards, ..errand });
+    let empty_shards = match cx.entry.treatment {
+        treatment if treatment.contains(Treatment::NEEDS_EMPTY_SHARDS) => EmptyShards::Needed,
+        treatment if treatment.contains(Treatment::ON_EMPTY_SHARDS) => EmptyShards::Tried,
+        _ => EmptyShards::Skipped,
+    };
+    send(routing, cx, Errand { gather: Some(gather), empty_shards, ..errand });
 }
 
 fn send(routing: &mut Routing, cx: &mut Context<'_>, errand: Errand) {

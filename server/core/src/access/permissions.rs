@@ -13,11 +13,11 @@ use super::selector::{Selector, Topic};
 const NAMESPACE: &[u8] = b"namespace:";
 
 /// The SHA-256 of a password, as in Redis' ACL files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct PasswordHash([u8; SHA256_OUTPUT_LEN]);
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct PasswordHash([u8; SHA256_OUTPUT_LEN]);
 
 impl PasswordHash {
-    fn of(password: &[u8]) -> Self {
+    pub(super) fn of(password: &[u8]) -> Self {
         let mut hash = [0; SHA256_OUTPUT_LEN];
         hash.copy_from_slice(digest(&SHA256, password).as_ref());
         Self(hash)
@@ -65,6 +65,8 @@ pub struct Permissions {
     is_enabled: bool,
     takes_any_password: bool,
     passwords: Vec<PasswordHash>,
+    /// A client may leave out the user's name.
+    needs_no_name: bool,
     /// Only shown and saved: RESTORE always checks a payload.
     sanitizes_payloads: bool,
     /// The root selector, and those in parentheses.
@@ -79,6 +81,7 @@ impl Permissions {
             is_enabled: false,
             takes_any_password: false,
             passwords: Vec::new(),
+            needs_no_name: false,
             sanitizes_payloads: true,
             selectors: vec![defaults.selector()],
             tenant: None,
@@ -114,6 +117,11 @@ impl Permissions {
         let comparisons = self.passwords.iter().map(|known| known.0.ct_eq(&given.0));
         let is_known = bool::from(comparisons.fold(Choice::from(0), |any, one| any | one));
         self.is_enabled && (self.takes_any_password || is_known)
+    }
+
+    /// The passwords that log the user in without its name.
+    pub(super) fn nameless_passwords(&self) -> &[PasswordHash] {
+        if self.needs_no_name && self.is_enabled { &self.passwords } else { &[] }
     }
 
     pub fn is_enabled(&self) -> bool {
@@ -173,6 +181,8 @@ impl Permissions {
             b"sanitize-payload" => self.sanitizes_payloads = true,
             b"skip-sanitize-payload" => self.sanitizes_payloads = false,
             b"nopass" => self.require_password(b""),
+            b"noname" => self.needs_no_name = true,
+            b"resetname" => self.needs_no_name = false,
             b"resetpass" => {
                 self.takes_any_password = false;
                 self.passwords.clear();
@@ -224,6 +234,7 @@ impl Permissions {
     pub fn flags(&self) -> Vec<&'static str> {
         let mut flags = vec![if self.is_enabled { "on" } else { "off" }];
         flags.extend(self.takes_any_password.then_some("nopass"));
+        flags.extend(self.needs_no_name.then_some("noname"));
         flags.push(match self.sanitizes_payloads {
             true => "sanitize-payload",
             false => "skip-sanitize-payload",
@@ -236,7 +247,7 @@ impl Permissions {
     }
 
     /// The rules that give a new user these permissions.
-    pub(super) fn words(&self) -> Vec<Vec<u8>> {
+    pub fn words(&self) -> Vec<Vec<u8>> {
         self.words_with(|hash| format!("#{}", hash.digits()))
     }
 

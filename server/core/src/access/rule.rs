@@ -73,7 +73,7 @@ impl FaultyRule {
 
     /// The error for a rule in a file, which may be logged. It shows a word only if that looks like
     /// a rule, because any other may be a misplaced password.
-    pub(super) fn without_secrets(&self) -> String {
+    pub fn without_secrets(&self) -> String {
         let text = self.fault.text();
         let show =
             |word| if looks_like_rule(word) { shown(word).to_string() } else { "***".into() };

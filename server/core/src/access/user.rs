@@ -4,7 +4,7 @@
 //! keeps the permissions of the version that it saw last, so a command pays one load for them.
 
 use std::cell::{Cell, Ref, RefCell};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::permissions::Permissions;
@@ -14,12 +14,23 @@ pub struct User {
     pub name: Box<[u8]>,
     permissions: Mutex<Arc<Permissions>>,
     version: AtomicU64,
+    /// Its rules are just those of a line in a file.
+    is_declared: AtomicBool,
 }
 
 impl User {
     pub fn new(name: &[u8], permissions: Permissions) -> Arc<Self> {
         let permissions = Mutex::new(Arc::new(permissions));
-        Arc::new(Self { name: name.into(), permissions, version: AtomicU64::new(0) })
+        let is_declared = AtomicBool::new(false);
+        Arc::new(Self { name: name.into(), permissions, version: AtomicU64::new(0), is_declared })
+    }
+
+    pub fn is_declared(&self) -> bool {
+        self.is_declared.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn set_declared(&self, is_declared: bool) {
+        self.is_declared.store(is_declared, Ordering::SeqCst);
     }
 
     pub fn permissions(&self) -> Arc<Permissions> {

@@ -1,14 +1,15 @@
 //! [`Users`]: all users of a server.
 //!
-//! Lock order: the table, then the permissions of one user.
+//! Lock order: the table, then the index of passwords or the permissions of one user.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
 use ferrokit_protocol::shown;
+use tokio::sync::watch;
 
 use super::catalog::Catalog;
-use super::permissions::{Defaults, Permissions};
+use super::permissions::{Defaults, PasswordHash, Permissions};
 use super::rule::{FaultyRule, is_one_word};
 use super::user::User;
 use crate::configuration::settings::Settings;
@@ -34,12 +35,28 @@ pub enum Change {
     Removed(Arc<User>),
 }
 
+impl Change {
+    pub fn user(&self) -> &Arc<User> {
+        let (Self::Changed(user)
+        | Self::LostTopics(user)
+        | Self::Moved(user)
+        | Self::Removed(user)) = self;
+        user
+    }
+}
+
+/// The users with the rule `noname`. A password that several have belongs to none.
+type ByPassword = HashMap<PasswordHash, Option<Arc<User>>>;
+
 pub struct Users {
     settings: Arc<Settings>,
     catalog: Catalog,
     default_user: Arc<User>,
     /// The default user is among them.
     by_name: Mutex<BTreeMap<Box<[u8]>, Arc<User>>>,
+    /// Made at the first login after a change.
+    by_password: Mutex<Option<ByPassword>>,
+    news: watch::Sender<()>,
 }
 
 impl Users {
@@ -49,7 +66,19 @@ impl Users {
         let permissions = Permissions::of_default_user(defaults, &settings.requirepass.get());
         let default_user = User::new(DEFAULT_USER, permissions);
         let by_name = Mutex::new([(DEFAULT_USER.into(), Arc::clone(&default_user))].into());
-        Self { settings, catalog, default_user, by_name }
+        let by_password = Mutex::default();
+        Self { settings, catalog, default_user, by_name, by_password, news: Default::default() }
+    }
+
+    /// Tells of each change.
+    pub fn subscribe(&self) -> watch::Receiver<()> {
+        self.news.subscribe()
+    }
+
+    /// The caller holds the table, so nobody sees it before its change.
+    fn note_change(&self) {
+        *lock(&self.by_password) = None;
+        self.news.send_replace(());
     }
 
     fn defaults(&self) -> Defaults<'_> {
@@ -80,7 +109,25 @@ impl Users {
         // An unknown name takes as long as a wrong password.
         let is_accepted =
             user.as_ref().unwrap_or(&self.default_user).permissions().accepts(password);
-        user.filter(|_| is_accepted)
+        let user = user.filter(|_| is_accepted);
+        // An open default user would take the password of any other one.
+        let is_proven = user.as_ref().is_some_and(|it| !it.permissions().takes_any_password());
+        if name != DEFAULT_USER || is_proven {
+            return user;
+        }
+        self.nameless_owner_of(password).unwrap_or(user)
+    }
+
+    /// Whether a user with the rule `noname` has this password.
+    pub(crate) fn is_nameless_password(&self, password: &[u8]) -> bool {
+        self.nameless_owner_of(password).is_some()
+    }
+
+    fn nameless_owner_of(&self, password: &[u8]) -> Option<Option<Arc<User>>> {
+        let hash = PasswordHash::of(password);
+        let by_name = lock(&self.by_name);
+        let mut by_password = lock(&self.by_password);
+        by_password.get_or_insert_with(|| index_passwords(by_name.values())).get(&hash).cloned()
     }
 
     /// Applies all rules or none, to a user that is created if necessary.
@@ -90,13 +137,29 @@ impl Users {
         words: impl Iterator<Item = &'w [u8]>,
     ) -> Result<Change, FaultyRule> {
         let defaults = self.defaults();
+        self.change(name, |present| present.with_rules(defaults, words))
+    }
+
+    /// Gives a user just the permissions of [`Permissions::words`].
+    pub fn replace(&self, name: &[u8], words: &[Vec<u8>]) -> Result<Change, FaultyRule> {
+        let defaults = Defaults { has_all_channels: false, ..self.defaults() };
+        let words = words.iter().map(Vec::as_slice);
+        self.change(name, |_| Permissions::new(defaults).with_rules(defaults, words))
+    }
+
+    fn change(
+        &self,
+        name: &[u8],
+        convert: impl FnOnce(Permissions) -> Result<Permissions, FaultyRule>,
+    ) -> Result<Change, FaultyRule> {
         let mut by_name = lock(&self.by_name);
+        self.note_change();
         if let Some(user) = by_name.get(name) {
-            let permissions =
-                Permissions::clone(&user.permissions()).with_rules(defaults, words)?;
+            let permissions = convert(Permissions::clone(&user.permissions()))?;
+            user.set_declared(false);
             return Ok(change(user, permissions));
         }
-        let user = User::new(name, Permissions::new(defaults).with_rules(defaults, words)?);
+        let user = User::new(name, convert(Permissions::new(self.defaults()))?);
         by_name.insert(name.into(), Arc::clone(&user));
         Ok(Change::Changed(user))
     }
@@ -113,6 +176,7 @@ impl Users {
     pub fn remove(&self, name: &[u8]) -> Option<Change> {
         let mut by_name = lock(&self.by_name);
         let user = (name != DEFAULT_USER).then(|| by_name.remove(name)).flatten()?;
+        self.note_change();
         Some(self.revoke(user))
     }
 
@@ -134,12 +198,14 @@ impl Users {
         }
         let of_default = of_default.unwrap_or_else(|| self.undeclared_default_user());
         let mut by_name = lock(&self.by_name);
+        self.note_change();
         let mut earlier = std::mem::take(&mut *by_name);
         by_name.extend(earlier.remove_entry(DEFAULT_USER));
         let mut changes: Vec<Change> = earlier.into_values().map(|it| self.revoke(it)).collect();
         changes.push(change(&self.default_user, of_default));
         for (name, permissions) in declared {
             let user = User::new(name, permissions);
+            user.set_declared(true);
             by_name.insert(name.into(), Arc::clone(&user));
             changes.push(Change::Changed(user));
         }
@@ -190,6 +256,21 @@ impl Users {
         lines.retain(|line| line.name != DEFAULT_USER || line.rules != implied);
         lines
     }
+}
+
+fn index_passwords<'u>(users: impl Iterator<Item = &'u Arc<User>>) -> ByPassword {
+    let mut index = ByPassword::new();
+    for user in users {
+        for hash in user.permissions().nameless_passwords() {
+            let is_shared = index.contains_key(hash);
+            if is_shared {
+                let user = shown(&user.name);
+                tracing::warn!(%user, "another user has the same password, so both need their names");
+            }
+            index.insert(*hash, (!is_shared).then(|| Arc::clone(user)));
+        }
+    }
+    index
 }
 
 /// Whether a user may have this name.

@@ -115,8 +115,10 @@ bitflags! {
         const NAMES_FEED = 1 << 17;
         /// Its key is a cursor. The first one, `0`, lies in no slot.
         const NAMES_CURSOR = 1 << 18;
-        /// With `ALL_SHARDS`: it also runs on the shards that have no slots.
+        /// With `ALL_SHARDS`: it also runs on the shards that have no slots, as far as they answer.
         const ON_EMPTY_SHARDS = 1 << 19;
+        /// With that: it fails if one of those is away.
+        const NEEDS_EMPTY_SHARDS = 1 << 20;
     }
 }
 

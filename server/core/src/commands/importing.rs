@@ -74,6 +74,9 @@ impl Import<'_> {
             self.host.wait(self.store.set_libraries(&sources, &mut tally)).map_err(error_of)?;
         }
         let fields = ShardFields::of_file(&loaded)?;
+        if !self.store.is_part() && (fields.region.is_some() || !fields.records.is_empty()) {
+            self.host.wait(self.store.note_copied())?;
+        }
         // The keys of tenants are local.
         if let Some(record) = fields.region.as_deref().filter(|_| !self.store.is_part()) {
             self.host.wait(self.store.set_restored_region(Some(record))).map_err(error_of)?;
@@ -128,6 +131,9 @@ pub fn store_definitions(
                 tracing::warn!(%error, "the feeds become plain streams");
             }
             adopted => adopted?,
+        }
+        if !fields.feeds_of_shard.is_empty() {
+            tracing::warn!("only cluster-restore brings back the feeds of a shard");
         }
         let imported = rdb::import_module_data(store, loaded, fields.records);
         imported.omissions.iter().for_each(|omission| tracing::warn!("{omission}"));

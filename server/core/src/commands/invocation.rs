@@ -17,7 +17,8 @@ use super::seams::READ_ONLY;
 use super::session::Modes;
 use super::supervision::{self, Supervised};
 use super::{
-    large_commands, metering, module_call, redaction, relaying, slot_metering, tracked_reads,
+    large_commands, last_write, metering, module_call, redaction, relaying, slot_metering,
+    tracked_reads,
 };
 use crate::access::audit::Event;
 use crate::clients::monitor;
@@ -31,6 +32,9 @@ pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
         if cx.session.modes.contains(Modes::TRACKING) {
             tracked_reads::remember(cx);
         }
+    }
+    if entry.flags.contains(Flags::WRITE) && cx.db.store().has_shared_keys() {
+        last_write::note(cx);
     }
     // Monitors see a script before its commands.
     if entry.script.is_some() && cx.services.clients.monitors.any() {

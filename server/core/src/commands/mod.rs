@@ -17,6 +17,7 @@
 //! | `session`, `transacting`, `blocked` | what a client keeps between commands |
 //! | `supervision`, `many_arguments` | lists a long command, and ends it early; reserves for its arguments |
 //! | `metering`, `effects`, `tracked_reads` | what a command leaves in statistics, logs and tracking |
+//! | `last_write` | what a client of a store with shared keys has written last |
 //! | `permission`, `redaction` | whether a user may run a request; what logs may show of it |
 //! | [`seams`], [`per_client`] | where features plug in; what they keep for a client |
 //! | [`write_stops`] | why writes are refused, for monitoring |
@@ -37,6 +38,7 @@ pub mod entry;
 pub mod importing;
 pub mod invocation;
 mod large_commands;
+pub mod last_write;
 mod many_arguments;
 pub mod metering;
 pub mod module_call;

@@ -1,6 +1,7 @@
 //! Whether the permissions of a user allow a request, and how a denial is told and recorded.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use ferrokit_module::{Access, Categories, Flags, KeyPlace, Keys};
 use ferrokit_protocol::{Command, shown};
@@ -13,6 +14,8 @@ use super::session::Session;
 use crate::access::denials::{Denial, Reason, Setting};
 use crate::access::permissions::Permissions;
 use crate::access::selector::{KeyUse, Selector, Topic};
+use crate::access::users::Change;
+use crate::clients::client::Client;
 use crate::clients::line::LastCommand;
 
 /// What a selector lacks. Of several, the greatest is reported.
@@ -21,6 +24,24 @@ pub(super) struct Lack {
     reason: Reason,
     /// The argument that is the key, the channel or the database; 0 if none is.
     index: usize,
+}
+
+/// The clients whose user or subscription a change takes away.
+pub fn ousted_by(server: &Services, change: &Change) -> Vec<Arc<Client>> {
+    let user = change.user();
+    let mut suspects = match change {
+        Change::Changed(_) => Vec::new(),
+        Change::LostTopics(_) => {
+            let permissions = user.permissions();
+            let tenant = permissions.tenant().and_then(|it| server.tenants.get(it.as_bytes()).ok());
+            let awake = tenant.and_then(|tenant| server.awake_tenants.of(&tenant));
+            let pubsub = &awake.as_deref().unwrap_or(server).clients.pubsub;
+            pubsub.subscribers_where(|topic| !permissions.allows_topic(topic))
+        }
+        Change::Moved(_) | Change::Removed(_) => server.clients.table.all(),
+    };
+    suspects.retain(|client| client.belongs_to(user));
+    suspects
 }
 
 /// Whether one of the selectors allows the request.

@@ -9,6 +9,7 @@ use ferrokit_engine::KeyspaceId;
 
 use super::blocked::Blocked;
 use super::entry::{CommandEntry, Treatment};
+use super::last_write::LastWrite;
 use super::seams::{Routing, SessionRules};
 use super::services::Services;
 use super::tenancy::Membership;
@@ -60,6 +61,7 @@ pub(super) struct Extras {
     takeover: Option<Takeover>,
     /// The first error of the applier's commands.
     failure: Option<String>,
+    pub(super) last_write: Option<LastWrite>,
     /// They end the [state of features](super::per_client) with the session.
     pub(super) guards: Vec<Box<dyn Send>>,
 }

@@ -7,7 +7,7 @@ use std::fmt::Write;
 use ferrokit_engine::{Error, ErrorKind, KeyspaceId, Result};
 use ferrokit_redis::rdb::Loaded;
 use ferrokit_redis::records::{self, Records};
-use ferrokit_redis::{ClientId, Store, Tally};
+use ferrokit_redis::{ClientId, Refusal, Store, Tally};
 
 use crate::system::BoxFuture;
 
@@ -15,6 +15,7 @@ const OPERATION: &str = "backup";
 const HOLDINGS: &str = "ferrokit-holdings";
 const RECORDS: &str = "ferrokit-records";
 const FEEDS: &str = "ferrokit-feeds";
+const FEEDS_OF_SHARD: &str = "ferrokit-shard-feeds";
 const REGION: &str = "ferrokit-region";
 const TENANTS: &str = "ferrokit-tenants";
 const TENANT: &str = "ferrokit-tenant";
@@ -27,6 +28,8 @@ pub struct ShardFields {
     pub records: Records,
     /// See [`Store::export_feeds`].
     pub feeds: Vec<u8>,
+    /// See [`Store::export_feeds_of_shard`].
+    pub feeds_of_shard: Vec<u8>,
     /// See [`Store::export_region`].
     pub region: Option<Vec<u8>>,
 }
@@ -37,19 +40,24 @@ impl ShardFields {
         Box::pin(async move {
             let mut tally = Tally::default();
             let mut db = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally);
-            let records = db.records().await.map_err(|refusal| refusal.into_error(OPERATION))?;
-            let feeds =
-                store.export_feeds().await.map_err(|refusal| refusal.into_error(OPERATION))?;
-            let region = store.export_region().await.map_err(|it| it.into_error(OPERATION))?;
-            Ok(Self { holdings, records, feeds, region })
+            let error_of = |refusal: Refusal| refusal.into_error(OPERATION);
+            Ok(Self {
+                holdings,
+                records: db.records().await.map_err(error_of)?,
+                feeds: store.export_feeds().await.map_err(error_of)?,
+                feeds_of_shard: store.export_feeds_of_shard().await.map_err(error_of)?,
+                region: store.export_region().await.map_err(error_of)?,
+            })
         })
     }
 
     pub fn to_aux_fields(&self) -> Vec<(String, String)> {
         let mut fields = vec![(RECORDS.to_owned(), to_digits(&records::encode(&self.records)))];
         fields.extend(self.holdings.iter().map(|it| (HOLDINGS.to_owned(), to_digits(it))));
-        if !self.feeds.is_empty() {
-            fields.push((FEEDS.to_owned(), to_digits(&self.feeds)));
+        for (name, feeds) in [(FEEDS, &self.feeds), (FEEDS_OF_SHARD, &self.feeds_of_shard)] {
+            if !feeds.is_empty() {
+                fields.push((name.to_owned(), to_digits(feeds)));
+            }
         }
         fields.extend(self.region.iter().map(|it| (REGION.to_owned(), to_digits(it))));
         fields
@@ -60,8 +68,9 @@ impl ShardFields {
         let records = records::decode(&from_digits(loaded.aux(RECORDS).unwrap_or_default())?);
         let records = records.map_err(|refusal| refusal.into_error(OPERATION))?;
         let feeds = from_digits(loaded.aux(FEEDS).unwrap_or_default())?;
+        let feeds_of_shard = from_digits(loaded.aux(FEEDS_OF_SHARD).unwrap_or_default())?;
         let region = loaded.aux(REGION).map(from_digits).transpose()?;
-        Ok(Self { holdings: holdings.transpose()?, records, feeds, region })
+        Ok(Self { holdings: holdings.transpose()?, records, feeds, feeds_of_shard, region })
     }
 }
 

@@ -235,6 +235,7 @@ impl Catalog {
         let ticket = write(store, &[record_of(&tenant, definition)]).await?;
         // Once more, because the tenant may have set a parameter meanwhile.
         tenant.redefine(|current| _ = change(current));
+        self.news.send_replace(());
         Ok(ticket)
     }
 

@@ -1,4 +1,4 @@
-//! [`Definition`]: the quotas of a tenant, and the parameters that it has set.
+//! [`Definition`]: the quotas and users of a tenant, and the parameters that it has set.
 
 use std::collections::BTreeMap;
 
@@ -52,6 +52,8 @@ pub struct Definition {
     pub limits: [u64; Quota::ALL.len()],
     /// The values that replace those of the server, by the names of their parameters.
     pub parameters: BTreeMap<String, String>,
+    /// The rules of each user that is stored with the tenant, by its name.
+    pub users: BTreeMap<Vec<u8>, Vec<Vec<u8>>>,
 }
 
 impl Definition {

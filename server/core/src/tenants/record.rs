@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `next` | `partition`: where the search for a free one begins |
 //! | `removal:PARTITION` | `name`, `dropped_ms`, `is_cleared`, `erases` |
-//! | `tenant:NAME` | `partition`, each quota, `parameters` |
+//! | `tenant:NAME` | `partition`, each quota, `parameters`; `users` if it has any |
 //! | `usage:NAME` | each counter |
 
 use ferrokit_engine::{Error, ErrorKind, PartitionId, Result, UnixMillis};
@@ -110,6 +110,9 @@ fn encode_tenant((partition, definition): &(PartitionId, Definition)) -> Value {
     for quota in Quota::ALL {
         fields[quota.name()] = definition.limit(quota).into();
     }
+    for (name, rules) in &definition.users {
+        fields["users"][latin1(name)] = rules.iter().map(|rule| latin1(rule)).collect();
+    }
     fields
 }
 
@@ -121,7 +124,20 @@ fn tenant_of(fields: &Value) -> Option<(PartitionId, Definition)> {
     for (name, value) in fields["parameters"].as_object()? {
         definition.parameters.insert(name.clone(), value.as_str()?.to_owned());
     }
+    for (name, rules) in fields["users"].as_object().into_iter().flatten() {
+        let rules = rules.as_array()?.iter().map(|rule| bytes_of(rule.as_str()?));
+        definition.users.insert(bytes_of(name)?, rules.collect::<Option<_>>()?);
+    }
     Some((partition_of(fields)?, definition))
+}
+
+/// Names and rules need not be UTF-8.
+fn latin1(bytes: &[u8]) -> String {
+    bytes.iter().copied().map(char::from).collect()
+}
+
+fn bytes_of(latin1: &str) -> Option<Vec<u8>> {
+    latin1.chars().map(|it| u8::try_from(it).ok()).collect()
 }
 
 fn encode_counts(counts: Counts) -> Value {
@@ -140,7 +156,9 @@ mod tests {
     /// Stores have these entries, so they must stay readable.
     #[test]
     fn the_stored_forms_are_read_and_written() {
-        for line in include_str!("../../tests/fixtures/tenant-records-1.txt").lines() {
+        let first = include_str!("../../tests/fixtures/tenant-records-1.txt");
+        let with_users = include_str!("../../tests/fixtures/tenant-records-2.txt");
+        for line in first.lines().chain(with_users.lines()) {
             let (key, value) = line.split_once(' ').unwrap();
             let written = Record::decode(key.as_bytes(), Some(value.as_bytes())).unwrap().encode();
             assert_eq!(written.0, key.as_bytes());

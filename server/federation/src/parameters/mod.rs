@@ -7,7 +7,7 @@ pub mod upstreams;
 use ferrokit_server_core::configuration::settings::change::Subsystem;
 use ferrokit_server_core::configuration::settings::list::List;
 use ferrokit_server_core::configuration::settings::table::INT;
-use ferrokit_server_core::configuration::settings::value::Number;
+use ferrokit_server_core::configuration::settings::value::{Number, Switch};
 
 use self::policies::Policy;
 use self::prefixes::ByPrefix;
@@ -22,6 +22,8 @@ ferrokit_server_core::parameters! {
     /// The keys that lie on those servers, each as `TENANT/PREFIX*=NAME`; the name `local` is this server.
     "federation-routes" Change::Applied(Subsystem::Rules), routes: List<ByPrefix<RouteTarget>> =
         List::new(Default::default());
+    /// Whether a scan, a count or a query answers for one server, although it may miss the keys of others.
+    "federation-partial-reads" Change::Applied(Subsystem::Rules), partial_reads: Switch = Switch::new(false);
     /// Milliseconds in which an upstream must accept a login, or answer.
     "federation-timeout" Change::AtOnce, timeout: Number = Number::new(5000, 1, INT);
     /// Idle connections that each worker keeps to each upstream.

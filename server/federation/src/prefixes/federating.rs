@@ -17,7 +17,7 @@ use ferrokit_server_core::commands::{admission, invocation, permission};
 use ferrokit_server_core::system::lock;
 
 use super::placement::{Place, check_forwarding};
-use super::{SessionRules, keys};
+use super::{SessionRules, keys, searching};
 use crate::upstream::errand::{Errand, Kind};
 use crate::upstream::{Progress, Upstream};
 
@@ -29,14 +29,18 @@ const WRITES: Flags = Flags::WRITE.union(Flags::MAY_REPLICATE);
 pub(super) fn try_forward(cx: &mut Context<'_>, own: &SessionRules) -> Result<bool> {
     let rules = &*own.rules;
     let Context { services, entry, args, .. } = *cx;
-    if rules.routes.is_empty() {
+    if !rules.forwards_any() {
         return Ok(false);
     }
     if entry.treatment.contains(Treatment::RUNS_QUEUE) {
         return try_forward_queue(cx, own).inspect_err(|_| cx.session.end_transaction(services));
     }
     check_wait(own, entry)?;
+    searching::check_index_query(rules, entry, &cx.db)?;
     let place = Place::of(rules, entry, args)?;
+    if place == Place::Here {
+        searching::check_new_feed(rules, entry, args)?;
+    }
     // Beside EXEC, only WATCH has keys and is not queued.
     let is_watch = entry.treatment.contains(Treatment::NOT_QUEUED) && entry.has_keys();
     if is_watch {
@@ -82,6 +86,7 @@ pub(crate) fn joins_errand(session: &Session, own: &SessionRules, request: Reque
         && !session.modes.intersects(Modes::REPLIES | Modes::CACHING | Modes::SLOT_METERING)
         && !may_block(entry, args)
         && !entry.treatment.contains(Treatment::NOT_QUEUED)
+        && !searching::may_refuse(rules, entry)
         && Place::of(rules, entry, args).is_ok_and(|place| place == Place::Upstream(upstream))
         && check_forwarding(rules, upstream, session, entry, args).is_ok()
 }
@@ -140,6 +145,7 @@ fn try_forward_queue(cx: &mut Context<'_>, own: &SessionRules) -> Result<bool> {
     let watched = own.watched_upstream();
     let mut place = place_of_watches(session, watched.as_ref());
     for Request { entry, args, .. } in requests(services, queue) {
+        searching::check_index_query(rules, entry, &cx.db)?;
         place = place.and(Place::of(rules, entry, args)?)?;
     }
     let Place::Upstream(upstream) = place else { return Ok(false) };

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `rules` | the rules of each tenant, from the parameters |
 //! | `placement` | which server a request belongs to |
+//! | `searching` | scans and queries, which find their keys by themselves |
 //! | [`federating`] | makes an errand of a request for an upstream |
 //! | `relaying` | waits for the replies of the upstream |
 //! | `limits`, `limited` | the longest lifetime and the largest value |
@@ -14,6 +15,7 @@ mod limits;
 mod placement;
 pub(crate) mod relaying;
 mod rules;
+mod searching;
 
 use std::sync::{Arc, Mutex};
 
@@ -32,7 +34,7 @@ use crate::upstream::errand::Errand;
 use crate::upstream::{Forwarder, Progress, Upstream};
 
 pub use self::limited::Limited;
-pub use self::rules::{Prefixes, Rules};
+pub use self::rules::{Homes, Prefixes, Rules};
 
 /// A session's copy of its tenant's rules.
 pub(crate) struct SessionRules {
@@ -64,7 +66,7 @@ impl SessionRules {
 impl seams::Rules for SessionRules {
     fn renew(&self, services: &Services, session: &mut Session) -> Arc<dyn seams::Rules> {
         let rules = self.prefixes.rules(services);
-        if rules.routes != self.rules.routes {
+        if rules.routes != self.rules.routes || rules.homes != self.rules.homes {
             federating::spoil_watches(session, self);
         }
         Arc::new(Self {

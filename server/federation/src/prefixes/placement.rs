@@ -1,7 +1,7 @@
 //! [`Place`]: which server a request belongs to, and whether it may go there.
 //!
 //! A command that uses data but names no key goes to the tenant's *home*: the server of the empty
-//! prefix.
+//! prefix. A scan goes to the server of the keys that it can find.
 
 use std::fmt::{self, Display};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use ferrokit_server_core::commands::permission;
 use ferrokit_server_core::commands::session::Session;
 use ferrokit_server_core::commands::tenancy::Scope;
 
-use super::{Rules, keys, pattern_starts};
+use super::{Rules, keys, pattern_starts, searching};
 use crate::upstream::Upstream;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -35,7 +35,14 @@ impl<'r> Place<'r> {
         for start in pattern_starts(entry, args) {
             place = place.and(Self::of_all_keys(rules, entry, start)?)?;
         }
-        if place == Self::Anywhere { Self::without_keys(rules, entry) } else { Ok(place) }
+        if place != Self::Anywhere {
+            return Ok(place);
+        }
+        match searching::start_of_found(entry, args) {
+            Some(start) if !rules.is_split(start) => Ok(Self::of_data(rules, start)),
+            Some(_) if !rules.allows_partial_reads => Err(searching::partial(entry)),
+            _ => Self::without_keys(rules, entry),
+        }
     }
 
     /// The place of a request that needs both.
@@ -53,12 +60,17 @@ impl<'r> Place<'r> {
         rules.upstream_of(key).map_or(Self::Here, Self::Upstream)
     }
 
+    /// A server that has the key, maybe as a copy.
+    fn of_data(rules: &'r Rules, key: &[u8]) -> Self {
+        rules.route_of(key).map_or(Self::Here, Self::Upstream)
+    }
+
     fn of_all_keys(rules: &'r Rules, entry: &CommandEntry, start: &[u8]) -> Result<Self> {
         if rules.is_split(start) {
             let text = format!("CROSSSERVER The keys of '{}' lie on several servers", entry.name);
             return Err(Refusal::Text(text.into()));
         }
-        Ok(Self::of_key(rules, start))
+        Ok(Self::of_data(rules, start))
     }
 
     fn without_keys(rules: &'r Rules, entry: &CommandEntry) -> Result<Self> {

@@ -1,11 +1,11 @@
 //! [`Prefixes`]: the [`Rules`] of each tenant, from `federation-routes` and `key-policies`.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use ferrokit_server_core::commands::Services;
-use ferrokit_server_core::commands::seams::RulesVersion;
+use ferrokit_server_core::commands::seams::{Assembly, RulesVersion};
 use ferrokit_server_core::configuration::settings::Settings;
 
 use crate::parameters::FederationSettings;
@@ -17,29 +17,46 @@ use crate::upstream::Upstream;
 type Routes = PrefixMap<Option<Arc<Upstream>>>;
 type Upstreams = BTreeMap<String, Arc<Upstream>>;
 
+/// Prefixes of the default tenant, each with the name of an upstream, or `None` for this server.
+pub type Homes = Vec<(Vec<u8>, Option<String>)>;
+type FindHomes = fn(&Settings) -> Result<Homes, String>;
+
 /// The routes and policies of one tenant.
 #[derive(Default)]
 pub struct Rules {
     pub(super) routes: Routes,
+    /// Where the commands go for keys of which this server has a copy.
+    pub(super) homes: Routes,
     /// Each includes the policies of the shorter prefixes.
     policies: PrefixMap<Policy>,
     /// What all policies together demand.
     pub(super) strictest: Policy,
+    /// `federation-partial-reads`.
+    pub(super) allows_partial_reads: bool,
 }
 
 impl Rules {
     pub(super) fn is_empty(&self) -> bool {
-        self.routes.is_empty() && self.policies.is_empty()
+        !self.forwards_any() && self.policies.is_empty()
+    }
+
+    pub(super) fn forwards_any(&self) -> bool {
+        !self.routes.is_empty() || !self.homes.is_empty()
+    }
+
+    /// `None` if the commands on the key run here.
+    pub fn upstream_of(&self, key: &[u8]) -> Option<&Arc<Upstream>> {
+        self.route_of(key).or_else(|| self.homes.longest(key)?.as_ref())
     }
 
     /// `None` if this server has the key.
-    pub fn upstream_of(&self, key: &[u8]) -> Option<&Arc<Upstream>> {
+    pub(super) fn route_of(&self, key: &[u8]) -> Option<&Arc<Upstream>> {
         self.routes.longest(key)?.as_ref()
     }
 
     /// Whether the keys that begin with `start` lie on several servers.
     pub(super) fn is_split(&self, start: &[u8]) -> bool {
-        let first = self.upstream_of(start);
+        let first = self.route_of(start);
         self.routes.below(start).any(|other| other.as_ref() != first)
     }
 
@@ -63,17 +80,42 @@ struct Table {
 pub struct Prefixes {
     table: ArcSwap<Table>,
     version: Arc<RulesVersion>,
+    find_homes: OnceLock<FindHomes>,
 }
 
 impl Prefixes {
     pub fn new(version: Arc<RulesVersion>) -> Self {
-        Self { table: ArcSwap::default(), version }
+        Self { table: ArcSwap::default(), version, find_homes: OnceLock::new() }
+    }
+
+    /// Lets another feature forward commands by its own parameters, which must be applied to
+    /// `Subsystem::Rules`.
+    ///
+    /// # Errors
+    /// Why the parameters do not fit together.
+    pub fn take_homes_from(&self, assembly: &Assembly, find: FindHomes) -> Result<(), String> {
+        self.find_homes.get_or_init(|| find);
+        self.configure(&assembly.settings, assembly.workers)
     }
 
     /// Those of a tenant. They may be empty.
     pub fn rules(&self, services: &Services) -> Arc<Rules> {
         let name = services.tenant().map_or(DEFAULT_TENANT, |tenant| &tenant.name);
         self.table.load().by_tenant.get(name).cloned().unwrap_or_default()
+    }
+
+    /// The name of an upstream that has keys of a tenant.
+    pub fn any_upstream_of(&self, tenant: &str) -> Option<String> {
+        let table = self.table.load();
+        let mut routes = table.by_tenant.get(tenant)?.routes.iter();
+        routes.find_map(|(_, upstream)| Some(upstream.as_ref()?.url.name.clone()))
+    }
+
+    /// How many prefixes of all tenants lie on upstreams.
+    pub(crate) fn count_routed(&self) -> usize {
+        let table = self.table.load();
+        let routes = table.by_tenant.values().flat_map(|rules| rules.routes.iter());
+        routes.filter(|(_, upstream)| upstream.is_some()).count()
     }
 
     /// By name.
@@ -89,6 +131,9 @@ impl Prefixes {
         let old = self.table.load_full();
         let upstreams = upstreams(settings, &old.upstreams, workers)?;
         let mut rules = routes(settings, &upstreams)?;
+        if let Some(find) = self.find_homes.get() {
+            add_homes(find(settings)?, &upstreams, &mut rules)?;
+        }
         add_policies(settings, &mut rules)?;
         let is_unused = rules.is_empty() && old.by_tenant.is_empty();
         for (name, upstream) in &old.upstreams {
@@ -144,9 +189,34 @@ fn routes(settings: &Settings, upstreams: &Upstreams) -> Result<BTreeMap<String,
                 ));
             }
         }
-        by_tenant.insert(tenant.clone(), Rules { routes, ..Rules::default() });
+        let allows_partial_reads = settings.federation().partial_reads.get();
+        by_tenant
+            .insert(tenant.clone(), Rules { routes, allows_partial_reads, ..Rules::default() });
     }
     Ok(by_tenant)
+}
+
+fn add_homes(
+    homes: Homes,
+    upstreams: &Upstreams,
+    by_tenant: &mut BTreeMap<String, Rules>,
+) -> Result<(), String> {
+    // Rules take the requests off the fast path.
+    if homes.iter().all(|(_, name)| name.is_none()) {
+        return Ok(());
+    }
+    let rules = by_tenant.entry(DEFAULT_TENANT.to_owned()).or_default();
+    for (prefix, name) in homes {
+        if rules.route_of(&prefix).is_some() || rules.is_split(&prefix) {
+            return Err(format!("{}* has both a home and a route", prefix.escape_ascii()));
+        }
+        let find = |name| {
+            let unknown = || format!("federation-upstreams lacks the home '{name}'");
+            upstreams.get(&name).cloned().ok_or_else(unknown)
+        };
+        rules.homes.insert(&prefix, name.map(find).transpose()?);
+    }
+    Ok(())
 }
 
 fn add_policies(
@@ -157,9 +227,7 @@ fn add_policies(
         let rules = by_tenant.entry(tenant.clone()).or_default();
         // A prefix comes after the shorter ones that it begins with.
         for (prefix, policy) in policies.iter() {
-            if policy.has_limits()
-                && (rules.upstream_of(prefix).is_some() || rules.is_split(prefix))
-            {
+            if policy.has_limits() && (rules.route_of(prefix).is_some() || rules.is_split(prefix)) {
                 return Err(format!(
                     "the policy of {tenant}/{}* limits keys of an upstream, which only that \
                      server can do",

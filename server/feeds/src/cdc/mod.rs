@@ -195,8 +195,11 @@ async fn create(cx: &mut Context<'_>) -> Outcome {
     check_permission(cx, &options)?;
     let answer = async move |cx: &mut Context<'_>| {
         // So the command can be repeated after it has reached only some shards.
-        if named(cx).await?.is_some_and(|feed| feed.options == options) {
-            return Ok(EXISTED.to_vec());
+        if let Some(Feed { options: mut existing, .. }) = named(cx).await? {
+            existing.repeats_renamed = false;
+            if existing == options {
+                return Ok(EXISTED.to_vec());
+            }
         }
         cx.db.create_feed(args.at(1), options, start).await?;
         begin_listing(cx).await;

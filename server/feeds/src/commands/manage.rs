@@ -18,7 +18,7 @@ use crate::pipelines::catalog::{self, Catalog, PIPELINES_MAX};
 use crate::pipelines::definition::Definition;
 use crate::pipelines::options::Words;
 use crate::pipelines::transform::Transform;
-use crate::pipelines::{Pipelines, mistake, sources, targets};
+use crate::pipelines::{Pipelines, histories, mistake, sources, targets};
 
 /// The definitions before a command.
 struct Known {
@@ -134,6 +134,11 @@ fn check_new(
     if let Some(function) = &definition.function {
         Transform::new(function, settings, &cx.services.scripts)?;
     }
+    pipelines.check_local(cx.services, definition)?;
+    sources::check_whole(cx.services, &known.feeds, definition)?;
+    for key in sources::keys(&known.feeds, definition) {
+        sources::check_order(cx.services, definition, &key)?;
+    }
     known.catalog.check_targets(&known.feeds, definition)
 }
 
@@ -158,6 +163,9 @@ async fn change(
         cx.db.commit(scope).await?;
         if change.after.is_none() {
             pipelines.retain_statuses(|name| name != steps.definition.name);
+        } else if pipelines.is_partitioned(steps.definition) {
+            // It fails within a transaction. The supervisor then catches up on it.
+            _ = sources::repeat_renamed(&mut cx.db, &known.feeds, steps.definition).await;
         }
         Ok(lag.to_string().into_bytes())
     };
@@ -171,6 +179,8 @@ struct Steps<'c> {
     sources: Vec<Vec<u8>>,
     /// The streams that the pipeline writes no more.
     former_targets: Vec<&'c [u8]>,
+    /// The pipeline leads to a sink, and has not done so before.
+    gains_sink: bool,
 }
 
 impl<'c> Steps<'c> {
@@ -185,7 +195,9 @@ impl<'c> Steps<'c> {
             .flat_map(Definition::targets)
             .map(|it| it.key.as_slice())
             .filter(|key| !kept().any(|it| it.key == *key) && cx.session.routing.owns(key));
-        Some(Self { change, definition, sources, former_targets: former.collect() })
+        let gains_sink = change.after.as_ref().and_then(Definition::sink).is_some()
+            && before.and_then(Definition::sink).is_none();
+        Some(Self { change, definition, sources, former_targets: former.collect(), gains_sink })
     }
 
     /// Returns how many entries follow a new position.
@@ -208,6 +220,11 @@ impl<'c> Steps<'c> {
         }
         for (key, backlog) in self.sources.iter().zip(&backlogs) {
             sources::set_position(db, key, group, sources::start_of(backlog)).await?;
+        }
+        for key in self.sources.iter().filter(|_| self.gains_sink) {
+            if sources::has_group(db, key, group).await? {
+                histories::begin(db, key, group, StreamId::MIN).await?;
+            }
         }
         for key in &self.former_targets {
             targets::remove_receipts(db, self.definition, key).await?;

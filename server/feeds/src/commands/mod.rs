@@ -28,7 +28,8 @@ macro_rules! with_options {
             " [code:string=FUNCTION] [dead-letters{key:string=DEADLETTER [length:integer=MAXLEN]}] \
              [entries:integer=BATCH] [linger-ms:integer=LINGER] [backoff-ms:integer=BACKOFF] \
              [attempts:integer=ATTEMPTS] [replicas:integer=REPLICAS] \
-             [policy=ONGAP(stop=STOP|continue=CONTINUE)]"
+             [policy=ONGAP(stop=STOP|continue=CONTINUE)] \
+             [whole=WHOLE(yes=YES|no=NO)]"
         )
     };
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferrokit_protocol::shown;
-use ferrokit_redis::streams::BatchLimits;
+use ferrokit_redis::streams::{BatchLimits, StreamId};
 use ferrokit_redis::{ClientId, Db, Refusal, Tally};
 use ferrokit_server_core::system::pool::Stop;
 use ferrokit_server_federation::parameters::FederationSettings;
@@ -21,7 +21,7 @@ use crate::pipelines::access::PipelineAccess;
 use crate::pipelines::catalog::Catalog;
 use crate::pipelines::definition::Definition;
 use crate::pipelines::status::Status;
-use crate::pipelines::{sources, targets};
+use crate::pipelines::{histories, sources, targets};
 
 /// An attempt waits so long for replicas.
 pub(super) const REPLICAS_TIME_MAX: Duration = Duration::from_secs(5);
@@ -65,6 +65,22 @@ impl Assignment {
         }
     }
 
+    /// A copy of the store must not feed the sink of its original.
+    pub(super) fn check_attached(&self) -> Result<(), Refusal> {
+        self.definition.sink().map_or(Ok(()), |_| self.services.state.replication.check_attached())
+    }
+
+    pub(super) async fn await_attachment(&self) {
+        while let Err(refusal) = self.check_attached() {
+            self.report(Some(&refusal.into_text()));
+            sleep(GATE_PERIOD).await;
+        }
+    }
+
+    pub(super) fn reads_feed(&self) -> bool {
+        self.services.store().is_feed(self.definition.database, &self.source)
+    }
+
     pub(super) fn is_current_in(&self, catalog: &Catalog) -> bool {
         catalog.get(self.definition.name.as_bytes()) == Some(&self.definition)
     }
@@ -95,11 +111,7 @@ impl Assignment {
         let user = services.access.users.get(&definition.user).ok_or_else(|| {
             Failure::other(&format!("the user '{}' does not exist", shown(&definition.user)))
         })?;
-        let rules = services.state.prefixes.rules(services);
-        let mut keys = definition.targets().map(|target| &target.key).chain([&self.source]);
-        if let Some(key) = keys.find(|key| rules.upstream_of(key).is_some()) {
-            return Err(Failure::other(&format!("the key '{}' lies on an upstream", shown(key))));
-        }
+        services.state.pipelines.check_local(services, definition)?;
         let permissions = &user.permissions();
         Ok(PipelineAccess { services, permissions, definition }.check_running()?)
     }
@@ -158,14 +170,22 @@ impl Assignment {
         if backlog.map(|it| it.position) != step.from || !self.is_current_in(&catalog) {
             return Ok(Ending::Outdated);
         }
-        let rules = services.state.prefixes.rules(services);
+        let rules = services.state.pipelines.prefixes.rules(services);
         let mut limited = Limited::new(&rules);
         for (target, entries) in writes {
             limited.add(inside, &target.key).await?;
             targets::append(inside, target, entries).await?;
         }
         limited.enforce(inside).await?;
-        sources::set_position(inside, source, group, step.end()).await?;
+        if step.from.is_some() && inside.is_shared(source) {
+            let ids = Vec::from_iter(step.originals.iter().map(|entry| entry.id));
+            inside.stream_pass(source, group, &ids, step.lost).await?;
+        } else {
+            sources::set_position(inside, source, group, step.end()).await?;
+        }
+        if step.from.is_none() && definition.sink().is_some() {
+            histories::begin(inside, source, group, StreamId::MIN).await?;
+        }
         db.commit(scope).await?;
         Ok(Ending::Committed)
     }

@@ -18,8 +18,11 @@ use super::assignment::{Assignment, Ending, GATE_PERIOD};
 use super::parent::Parent;
 use super::remote::Remote;
 use super::retry::{Blame, Failure, Retries};
-use super::step::{BATCH_BYTES, Step};
+use super::step::{BATCH_BYTES, Step, concerns_all_keys};
 use super::transformer::{Judged, Transformer};
+use super::whole;
+use crate::pipelines::histories::Histories;
+use crate::pipelines::sources;
 use crate::pipelines::transform::Verdict;
 
 /// An idle courier looks so often for a change of its source that wakes no waiter, such as a trim.
@@ -115,8 +118,9 @@ impl<'c> Courier<'c> {
 
     /// Waits for the next batch, and transforms it.
     async fn prepare(&mut self) -> Result<Step, Failure> {
-        let Assignment { definition, .. } = self.assignment;
+        let Assignment { services, definition, source, .. } = self.assignment;
         self.assignment.await_gate().await;
+        self.assignment.await_attachment().await;
         if definition.linger_ms > 0 {
             self.await_backlog(1).await?;
             let linger = Duration::from_millis(definition.linger_ms);
@@ -124,6 +128,7 @@ impl<'c> Courier<'c> {
         }
         let backlog = self.await_backlog(1).await?;
         self.assignment.check_user()?;
+        sources::check_order(services, definition, source)?;
         let mut step = Step::new(backlog.as_ref());
         if step.lost > 0 && !definition.passes_gaps {
             let why = format!("entries of the source were removed unread: {}", step.lost);
@@ -135,9 +140,18 @@ impl<'c> Courier<'c> {
             self.await_parent(&parent).await?;
         }
         // The part that a later marker names may in turn wait for the entries before it.
-        let unmarked = later.iter().take_while(|entry| self.parent_of(entry).is_none()).count();
-        entries.truncate(1 + unmarked);
-        for (entry, verdict) in self.judge(entries).await? {
+        let mut len = 1 + later.iter().take_while(|entry| self.parent_of(entry).is_none()).count();
+        if services.state.pipelines.is_partitioned(definition) && self.assignment.reads_feed() {
+            step.has_tombstones = definition.sends_whole_values;
+            step.is_for_all = concerns_all_keys(first);
+            len = len.min(entries.iter().position(concerns_all_keys).unwrap_or(len).max(1));
+        }
+        entries.truncate(len);
+        let judged = match definition.sends_whole_values {
+            true => self.judge_whole(entries).await?,
+            false => self.judge(entries).await?,
+        };
+        for (entry, verdict) in judged {
             match self.add(&mut step, entry, verdict) {
                 Err(failure) if step.originals.is_empty() => return Err(failure),
                 // The entries before it are delivered first.
@@ -150,9 +164,8 @@ impl<'c> Courier<'c> {
     }
 
     fn parent_of(&self, entry: &StreamEntry) -> Option<Parent> {
-        let Assignment { services, definition, source, .. } = self.assignment;
         // Any other stream may have a copy of a marker.
-        Parent::of(entry).filter(|_| services.store().is_feed(definition.database, source))
+        Parent::of(entry).filter(|_| self.assignment.reads_feed())
     }
 
     async fn await_parent(&mut self, parent: &Parent) -> Result<(), Failure> {
@@ -213,6 +226,21 @@ impl<'c> Courier<'c> {
         Ok(())
     }
 
+    async fn judge_whole(&mut self, entries: Vec<StreamEntry>) -> Result<Judged, Refusal> {
+        let Assignment { services, definition, .. } = self.assignment;
+        sources::check_whole(services, &services.store().feeds().await?, definition)?;
+        let mut tally = Tally::default();
+        let restated = whole::read(&mut self.assignment.db(&mut tally), entries).await?;
+        let open = restated.iter().filter(|(_, verdict)| verdict.is_none());
+        let mut judged =
+            self.judge(open.map(|(entry, _)| entry.clone()).collect()).await?.into_iter();
+        let complete = |(entry, verdict)| match verdict {
+            Some(verdict) => Some((entry, verdict)),
+            None => judged.next(),
+        };
+        Ok(restated.into_iter().map_while(complete).collect())
+    }
+
     async fn judge(&mut self, entries: Vec<StreamEntry>) -> Result<Judged, Refusal> {
         let Assignment { services, definition, .. } = self.assignment;
         let Some(code) = &definition.function else {
@@ -263,7 +291,7 @@ impl<'c> Courier<'c> {
         if !assignment.is_current_in(&catalog) {
             return Ok(Some(Ending::Outdated));
         }
-        if !assignment.may_write() {
+        if !assignment.may_write() || assignment.check_attached().is_err() {
             return Ok(Some(Ending::Held));
         }
         // A feed that closes a loop may be younger than the pipeline.
@@ -293,8 +321,13 @@ impl<'c> Courier<'c> {
                 absent.insert(declaration.open().map_err(|it| Failure::other(&it.to_string()))?)
             }
         };
-        let messages = &step.messages(&definition.name, source);
+        let mut tally = Tally::default();
+        let histories =
+            Histories::read(&mut self.assignment.db(&mut tally), source, &self.group).await?;
+        let messages = &step.messages(&definition.name, source, &histories);
         let sent_at_ms = services.host.env.clock.now().0;
-        Ok(sink.send(Batch { messages, origin: source, sent_at_ms }).await?)
+        let batch = Batch { messages, origin: source, sent_at_ms };
+        let sending = if step.is_for_all { sink.send_to_all(batch) } else { sink.send(batch) };
+        Ok(sending.await?)
     }
 }

@@ -9,6 +9,7 @@
 //! | `courier` | the loop of one courier: read, transform, send, commit |
 //! | `assignment` | what a courier asks of the server: permissions, durability, the commit |
 //! | `transformer` | runs the function on another thread |
+//! | `whole` | present values in place of changes |
 //! | `step` | one batch on its way |
 //! | `retry` | what follows a failure |
 //! | `remote` | a stream in another slot |
@@ -21,12 +22,12 @@ mod retry;
 mod step;
 mod supervisor;
 mod transformer;
+mod whole;
 
 use std::sync::Arc;
 
 use ferrokit_server_cluster::state::Clustering;
 use ferrokit_server_core::commands::ServicesWith;
-use ferrokit_server_federation::prefixes::Prefixes;
 use ferrokit_server_replication::state::Replication;
 
 use crate::pipelines::Pipelines;
@@ -40,5 +41,4 @@ pub(crate) struct Delivery {
     pub(crate) pipelines: Arc<Pipelines>,
     pub(crate) replication: Arc<Replication>,
     pub(crate) cluster: Option<Arc<Clustering>>,
-    pub(crate) prefixes: Arc<Prefixes>,
 }

@@ -4,7 +4,8 @@ use ferrokit_redis::streams::{Backlog, GroupPosition, StreamEntry, StreamId};
 use ferrokit_sinks::Message;
 
 use crate::pipelines::definition::{Definition, Target};
-use crate::pipelines::{sources, targets};
+use crate::pipelines::histories::Histories;
+use crate::pipelines::sources;
 
 /// Half of what Kafka takes in one request by default, since JSON adds to it.
 pub(super) const BATCH_BYTES: usize = 512 << 10;
@@ -25,6 +26,10 @@ pub(super) struct Step {
     pub(super) dead_letters: Vec<StreamEntry>,
     /// The names and values of these two.
     pub(super) bytes: usize,
+    /// Its one entry concerns all keys of a feed, so every partition of the sink gets it.
+    pub(super) is_for_all: bool,
+    /// The message of a deletion has no fields.
+    pub(super) has_tombstones: bool,
 }
 
 impl Step {
@@ -38,6 +43,8 @@ impl Step {
             results: Vec::new(),
             dead_letters: Vec::new(),
             bytes: 0,
+            is_for_all: false,
+            has_tombstones: false,
         }
     }
 
@@ -80,23 +87,46 @@ impl Step {
     }
 
     /// The results for a sink. One that has no key takes that of its original.
-    pub(super) fn messages(&self, pipeline: &str, source: &[u8]) -> Vec<Message> {
-        let origin = targets::origin_of(source);
+    pub(super) fn messages(
+        &self,
+        pipeline: &str,
+        source: &[u8],
+        histories: &Histories,
+    ) -> Vec<Message> {
         let mut originals = self.originals.iter();
         let message = |result: &StreamEntry| {
             let original = originals.find(|original| original.id == result.id);
+            let id = format!("{pipeline}/{}/{}", histories.origin_of(source, result.id), result.id);
+            let key = match self.is_for_all {
+                // The compaction of a topic must not replace it.
+                true => Some(id.clone().into_bytes()),
+                false => key_of(result).or_else(|| key_of(original?)),
+            };
+            let is_deletion = original.and_then(|it| field_of(it, b"op")) == Some(b"d");
+            let is_tombstone = self.has_tombstones && is_deletion;
             Message {
-                id: format!("{pipeline}/{origin}/{}", result.id),
-                key: key_of(result).or_else(|| key_of(original?)),
-                fields: result.fields.clone(),
+                id,
+                key,
+                fields: if is_tombstone { Vec::new() } else { result.fields.clone() },
             }
         };
         self.results.iter().map(message).collect()
     }
 }
 
+/// Whether an entry of a feed is a flush or a marker, and names no key.
+pub(super) fn concerns_all_keys(entry: &StreamEntry) -> bool {
+    let has =
+        |name: &[u8], value: &[u8]| entry.fields.iter().any(|it| it.0 == name && it.1 == value);
+    has(KEY_FIELD, b"") && (has(b"op", b"t") || has(b"op", b"m"))
+}
+
 fn key_of(entry: &StreamEntry) -> Option<Vec<u8>> {
-    entry.fields.iter().find(|(name, _)| name == KEY_FIELD).map(|(_, value)| value.clone())
+    field_of(entry, KEY_FIELD).map(Vec::from)
+}
+
+pub(super) fn field_of<'e>(entry: &'e StreamEntry, name: &[u8]) -> Option<&'e [u8]> {
+    entry.fields.iter().find(|it| it.0 == name).map(|(_, value)| value.as_slice())
 }
 
 pub(super) fn bytes_of(fields: &[(Vec<u8>, Vec<u8>)]) -> usize {

@@ -93,6 +93,12 @@ impl Supervisor {
         for (place, definition) in wanted {
             self.begin(place, definition);
         }
+        for definition in catalog.all().filter(|it| services.state.pipelines.is_partitioned(it)) {
+            if services.takes_write_of(None) {
+                // It fails while slots move, and the next look repeats it.
+                _ = sources::repeat_renamed(&mut db, &feeds, definition).await;
+            }
+        }
         self.measure(&catalog, &feeds).await;
         let has_work = has_any || !self.couriers.is_empty();
         Ok(has_work.then_some(if is_any_ending { PERIOD_WHILE_ENDING } else { PERIOD }))

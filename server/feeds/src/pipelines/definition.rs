@@ -34,6 +34,8 @@ pub(crate) struct Definition {
     pub(crate) replicas: u64,
     /// It continues after entries were removed unread.
     pub(crate) passes_gaps: bool,
+    /// It replaces the changes of its feed by the values of their keys.
+    pub(crate) sends_whole_values: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,6 +78,7 @@ impl Definition {
             attempts: 0,
             replicas: 0,
             passes_gaps: false,
+            sends_whole_values: false,
         }
     }
 
@@ -126,6 +129,7 @@ impl Definition {
             ("attempts", Some(Number(self.attempts))),
             ("replicas", Some(Number(self.replicas))),
             ("ongap", Some(Text(if self.passes_gaps { b"continue" } else { b"stop" }))),
+            ("whole", self.sends_whole_values.then_some(Text(b"yes"))),
         ];
         all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
     }
@@ -164,6 +168,7 @@ impl Definition {
             attempts: number("attempts")?,
             replicas: number("replicas")?,
             passes_gaps: text("ongap")? == b"continue",
+            sends_whole_values: text("whole").is_some(),
         };
         (definition.encode() == bytes && definition.has_sound_limits()).then_some(definition)
     }

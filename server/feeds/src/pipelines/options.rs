@@ -92,6 +92,9 @@ impl<'w> Words<'w> {
             b"ONGAP" if self.take("stop") => definition.passes_gaps = false,
             b"ONGAP" if self.take("continue") => definition.passes_gaps = true,
             b"ONGAP" => return Err(mistake("ONGAP must be STOP or CONTINUE")),
+            b"WHOLE" if self.take("yes") => definition.sends_whole_values = true,
+            b"WHOLE" if self.take("no") => definition.sends_whole_values = false,
+            b"WHOLE" => return Err(mistake("WHOLE must be YES or NO")),
             _ => return Err(mistake(format!("this command has no option '{}'", shown(option)))),
         }
         Ok(())

@@ -1,14 +1,16 @@
 //! The streams that a pipeline reads, and its position in each: a consumer group.
 //!
-//! The group has no consumers and no pending entries. Its last id is that of the last entry that the
+//! The group has no pending entries. Its last id is that of the last entry that the
 //! pipeline is done with, and its count of read entries tells when some were removed unread.
 
 use ferrokit_redis::feeds::Feed;
 use ferrokit_redis::streams::{Backlog, GroupPosition, StreamId};
 use ferrokit_redis::{Db, RefusalKind, Result};
 use ferrokit_server_core::commands::Services;
+use ferrokit_slots::slot_of;
 
-use super::definition::Definition;
+use super::definition::{Definition, Target};
+use super::mistake;
 
 /// The keys of the streams that make up a pipeline's source: those of the feed with its name, or else
 /// the named key. Other shards may own some of them.
@@ -26,6 +28,49 @@ pub(super) fn shows_writes_of(feeds: &[Feed], definition: &Definition, key: &[u8
 
 fn read_by<'f>(feeds: &'f [Feed], definition: &Definition) -> impl Iterator<Item = &'f Feed> {
     feeds.iter().filter(|it| it.database == definition.database && it.name == definition.source)
+}
+
+/// Has the feed of a pipeline show the whole value of a renamed key, whose old name another
+/// partition of the sink may have. The view must be outside a transaction.
+pub(crate) async fn repeat_renamed(
+    db: &mut Db<'_>,
+    feeds: &[Feed],
+    definition: &Definition,
+) -> Result<()> {
+    for feed in read_by(feeds, definition).filter(|feed| !feed.options.repeats_renamed) {
+        let mut db = db.at(feed.database);
+        Box::pin(db.alter_feed(&feed.name, |options| options.repeats_renamed = true)).await?;
+    }
+    Ok(())
+}
+
+/// In a cluster, a key that has moved to another shard would seem deleted.
+pub(crate) fn check_whole(
+    services: &Services,
+    feeds: &[Feed],
+    definition: &Definition,
+) -> Result<()> {
+    if !definition.sends_whole_values {
+        Ok(())
+    } else if services.router.is_some() {
+        Err(mistake("WHOLE does not work in a cluster"))
+    } else if read_by(feeds, definition).next().is_none() {
+        Err(mistake("WHOLE needs a feed as the source"))
+    } else {
+        Ok(())
+    }
+}
+
+/// A receipt needs rising ids, and the entries of a shared stream arrive in any order.
+pub(crate) fn check_order(services: &Services, definition: &Definition, key: &[u8]) -> Result<()> {
+    let is_remote = |target: &Target| slot_of(&target.key) != slot_of(key);
+    if services.router.is_some()
+        && services.store().shares(definition.database, key)
+        && definition.targets().any(is_remote)
+    {
+        return Err(mistake("regions share the source, so the other streams must lie in its slot"));
+    }
+    Ok(())
 }
 
 /// The position before a backlog's entries. It has lost none.

@@ -17,7 +17,7 @@ use super::sources::has_group;
 const BEYOND_ALL: GroupPosition =
     GroupPosition { last_id: Some(StreamId::MAX), entries_read: None };
 
-/// A printable name of a source stream, for receipts and for the ids of messages.
+/// A printable name of a source stream, for receipts.
 pub(crate) fn origin_of(source: &[u8]) -> String {
     format!("{:016x}", xxh3_64(source))
 }

@@ -124,7 +124,7 @@ fn open(services: &Arc<RegionServices>) -> Result<()> {
     tracing::info!(region = open.name, "the region is open");
     regions.open.store(Some(open));
     // CONFIG SET may have come meanwhile.
-    regions.tune(settings);
+    regions.tune(services);
     Ok(())
 }
 

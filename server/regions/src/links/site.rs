@@ -96,6 +96,7 @@ impl OwnSite {
 #[async_trait]
 impl Site for OwnSite {
     async fn dial(&self, address: &str) -> Result<Box<dyn Stream>> {
+        self.0.state.replication.check_attached()?;
         dialing::dial(&self.0, address).await.map_err(|error| {
             let why = ferrokit_tls::with_advice(&error);
             Refusal::Text(format!("ERR {why}").into())

@@ -21,8 +21,8 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use ferrokit_redis::{Refusal, Result};
 use ferrokit_regions::Region;
+use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::session::Arrival;
-use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::system::lock;
 use ferrokit_server_core::system::pool::Task;
 use ferrokit_server_replication::state::Replication;
@@ -104,16 +104,17 @@ impl Regions {
     }
 
     /// The limit follows the size of the data, so it is renewed often.
-    pub(crate) fn limit_shadows(&self, server: &ferrokit_server_core::commands::Services) {
+    pub(crate) fn limit_shadows(&self, server: &Services) {
         if let Some(open) = &*self.open.load() {
             open.region.limit_shadow_bytes(options::shadow_bytes_max(server));
         }
     }
 
     /// Makes the region use the current parameters.
-    pub(crate) fn tune(&self, settings: &Settings) {
+    pub(crate) fn tune(&self, server: &Services) {
         if let Some(open) = self.open.load_full() {
-            open.region.tune(options::tuning(settings));
+            open.region.tune(options::tuning(&server.settings));
+            server.store().set_shared_eviction(options::evicts_shared_keys(server));
         }
     }
 }

@@ -7,8 +7,9 @@ use ferrokit_redis::Store;
 use ferrokit_regions::{Options, Scope, Tuning};
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::configuration::settings::Settings;
+use ferrokit_server_federation::prefixes::Homes;
 
-use crate::parameters::RegionSettings;
+use crate::parameters::{RegionSettings, SharedEviction};
 
 pub(crate) const OPERATION: &str = "--region";
 /// The value of `region` that makes a store a plain one again.
@@ -49,6 +50,22 @@ pub(crate) fn check_parameters(settings: &Settings) -> Result<()> {
         return Err(Error::invalid("--region-databases", why));
     }
     Ok(())
+}
+
+/// `region-homes`, as federation takes it.
+pub(crate) fn homes(settings: &Settings) -> Result<Homes, String> {
+    let shared = settings.region().prefixes.get();
+    let mut homes = Homes::new();
+    for (prefix, home) in &settings.region().homes.get().0 {
+        let own = configured_name(settings).ok_or("region-homes needs the name of the region")?;
+        if !shared.0.is_empty() && !shared.0.iter().any(|it| prefix.as_bytes().starts_with(it)) {
+            return Err(format!(
+                "region-homes names {prefix}, which region-prefixes does not share"
+            ));
+        }
+        homes.push((prefix.clone().into_bytes(), (*home != own).then(|| home.clone())));
+    }
+    Ok(homes)
 }
 
 /// The region that a primary of this store opens. Without the parameter, the record decides.
@@ -100,6 +117,15 @@ pub(crate) fn shadow_bytes_max(server: &Services) -> u64 {
     match server.settings.maxmemory.get() {
         0 => u64::MAX,
         limit => limit / SHADOW_SHARE + limit.saturating_sub(server.persistence.data_bytes()),
+    }
+}
+
+/// With local keys beside them, the policy may be meant only for those.
+pub(super) fn evicts_shared_keys(server: &Services) -> bool {
+    match server.settings.region().eviction.get() {
+        SharedEviction::Auto => server.store().shares_all(),
+        SharedEviction::Yes => true,
+        SharedEviction::No => false,
     }
 }
 

@@ -1,10 +1,11 @@
-//! ROLE, REPLICAOF and FAILOVER.
+//! ROLE, REPLICAOF, FAILOVER and ATTACH.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use ferrokit_module::Outcome;
 use ferrokit_redis::Refusal;
+use ferrokit_server_core::commands::all_shards::on_all_shards;
 use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::configuration::settings::list::ListValue;
 use ferrokit_server_core::configuration::settings::primary::{Primary, ReplicaOf};
@@ -48,6 +49,18 @@ pub(super) fn role(cx: &mut Context<'_>, replication: &Arc<Replication>) -> Outc
         reply.bulk(visible(ack.root_offset).to_string().as_bytes());
     }
     Ok(())
+}
+
+pub(super) async fn attach(cx: &mut Context<'_>, replication: &Arc<Replication>) -> Outcome {
+    let answer = async |cx: &mut Context<'_>| {
+        replication.attach(cx.services).await?;
+        Ok(Vec::new())
+    };
+    on_all_shards(cx, &[], answer, |_, reply| {
+        reply.ok();
+        Ok(())
+    })
+    .await
 }
 
 fn error(why: &str) -> Refusal {

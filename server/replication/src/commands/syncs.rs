@@ -13,7 +13,7 @@ use crate::links::{self, ReplicationServices};
 use crate::state::message::{CAPABILITY, GREETING, TENANTS_CAPABILITY};
 use crate::state::records::{Id, RedisPosition};
 use crate::state::replicas::{Introduction, Seat};
-use crate::state::role::Phase;
+use crate::state::role::{Order, Phase};
 use crate::state::stream::{changes_of, checkpoint_kind};
 use crate::state::{NEEDS_UPGRADE, Replication};
 
@@ -115,7 +115,7 @@ pub(super) async fn psync(cx: &mut Context<'_>, replication: &Arc<Replication>) 
             return Err(Refusal::text("ERR PSYNC FAILOVER replid must match my replid."));
         }
         tracing::info!("the primary has asked this server to take over");
-        role.follow(None, false);
+        role.assign(Order::default());
     }
     if role.order().failover.is_some() {
         return Err(Refusal::text("NOMASTERLINK Can't SYNC while failing over"));

@@ -13,6 +13,7 @@ use super::link::Link;
 use super::seeding::LogHold;
 use super::{ReplicationServices, from_ferrokit, from_redis, incumbent, promotion, starting};
 use crate::parameters::ReplicationSettings;
+use crate::state::attachment::{Accession, is_recorded_as_detached, outside_roles};
 use crate::state::command_streams::Extent;
 use crate::state::replicas::Replica;
 use crate::state::role::{Failover, Order, Phase};
@@ -24,6 +25,8 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 const RETRY_SYNC_AFTER_MAX: Duration = Duration::from_secs(30);
 /// The primary's data may have shrunk by then.
 const RETRY_WITHOUT_ROOM_AFTER: Duration = Duration::from_secs(600);
+/// A primary that does not answer within this time counts as gone.
+const PROBE_TIME: Duration = Duration::from_secs(1);
 const TICK_TIME: Duration = Duration::from_secs(1);
 const CATCH_UP_POLL_TIME: Duration = Duration::from_millis(2);
 
@@ -52,8 +55,12 @@ fn stand_by(services: &ReplicationServices, order: &Order) {
 
 fn lead(services: &Arc<ReplicationServices>, order: &Order) {
     let role = &services.state.role;
+    let accession = services.store().is_replica().then(|| accession(services, order));
     match services.host.wait(promotion::promote(services)) {
         Ok(()) => {
+            if let Some(accession) = accession {
+                services.host.wait(services.state.review_attachment(services, accession));
+            }
             let keep_open = |renewal| {
                 services.state.hooks.region().is_none_or(|it| it.keep_open(services, renewal))
             };
@@ -73,6 +80,24 @@ fn lead(services: &Arc<ReplicationServices>, order: &Order) {
             role.note_fulfilled(order);
             role.wait_for_next(order, RETRY_AFTER_MAX);
         }
+    }
+}
+
+/// Tells a failover from a replica that is only to stand on its own, while its primary goes on.
+fn accession(services: &Arc<ReplicationServices>, order: &Order) -> Accession {
+    // Redis feeds no sink, and is no region. A detached primary is no original.
+    let may_be_original = || {
+        services.state.contact().redis.is_none()
+            && services.host.wait(outside_roles(services)).is_ok_and(|roles| !roles.is_empty())
+            && !services.host.wait(is_recorded_as_detached(services.store())).unwrap_or(false)
+    };
+    let left = order.left.as_ref().filter(|_| may_be_original());
+    match left.and_then(|primary| Link::probe(services, order, primary, PROBE_TIME).ok()) {
+        Some(original) => {
+            services.state.note_original(original);
+            Accession::Departure
+        }
+        None => Accession::Failover,
     }
 }
 

@@ -66,6 +66,8 @@ pub(super) struct Link<'l> {
     decoder: Decoder,
     heard_at: Duration,
     pub(super) sent_at: Duration,
+    /// No wait lasts beyond it.
+    deadline: Duration,
 }
 
 impl<'l> Link<'l> {
@@ -74,7 +76,30 @@ impl<'l> Link<'l> {
         order: &'l Order,
         primary: &'l Primary,
     ) -> io::Result<Self> {
-        let socket = connect_aside(services, order, primary)?;
+        Self::connect_until(services, order, primary, Duration::MAX)
+    }
+
+    /// Returns the numeric address of a server, if it answers in time.
+    pub(super) fn probe(
+        services: &'l Arc<ReplicationServices>,
+        order: &'l Order,
+        primary: &'l Primary,
+        patience: Duration,
+    ) -> io::Result<Primary> {
+        let deadline = services.monotonic() + patience;
+        let mut link = Self::connect_until(services, order, primary, deadline)?;
+        link.send_command(&[b"PING"])?;
+        link.read_line()?;
+        Ok(Primary { host: link.client.peer.host(), port: primary.port })
+    }
+
+    fn connect_until(
+        services: &'l Arc<ReplicationServices>,
+        order: &'l Order,
+        primary: &'l Primary,
+        deadline: Duration,
+    ) -> io::Result<Self> {
+        let socket = connect_aside(services, order, primary, deadline)?;
         socket.set_nonblocking(true)?;
         let ends = Endpoints {
             peer: Address::Tcp(socket.peer_addr()?),
@@ -106,6 +131,7 @@ impl<'l> Link<'l> {
             decoder,
             heard_at: now,
             sent_at: now,
+            deadline,
         })
     }
 
@@ -209,6 +235,9 @@ impl<'l> Link<'l> {
         if self.services.state.role.is_outdated(self.order) {
             return Err(outdated());
         }
+        if self.services.monotonic() >= self.deadline {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
         match self.client.ending() {
             Ending::Open => Ok(()),
             Ending::Finish | Ending::Cut => Err(io::Error::other("the connection was killed")),
@@ -265,6 +294,7 @@ fn connect_aside(
     services: &ReplicationServices,
     order: &Order,
     primary: &Primary,
+    deadline: Duration,
 ) -> io::Result<TcpStream> {
     let (sender, receiver) = mpsc::channel();
     let Primary { host, port } = primary.clone();
@@ -276,7 +306,8 @@ fn connect_aside(
     while !services.state.role.is_outdated(order) {
         match receiver.recv_timeout(TICK) {
             Ok(outcome) => return outcome,
-            Err(mpsc::RecvTimeoutError::Timeout) => {}
+            Err(mpsc::RecvTimeoutError::Timeout) if services.monotonic() < deadline => {}
+            Err(mpsc::RecvTimeoutError::Timeout) => return Err(io::ErrorKind::TimedOut.into()),
             Err(mpsc::RecvTimeoutError::Disconnected) => break,
         }
     }

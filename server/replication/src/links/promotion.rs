@@ -31,6 +31,7 @@ pub(super) async fn stop_writes(services: &ReplicationServices) {
 
 pub(super) async fn demote(services: &ReplicationServices) {
     stop_writes(services).await;
+    services.state.forget_attachment();
     services.state.command_streams.end_all("this server has become a replica");
     // In a cluster, waiting clients are redirected.
     if services.router.is_some() {

@@ -36,7 +36,7 @@ pub(crate) fn take_over(
     let Arrival { transport, client, connection } = arrival;
     client.add_flags(ClientFlags::REPLICA | ClientFlags::NO_EVICT);
     if !introduction.takes_tenants && services.tenants.count() > 0 {
-        tracing::warn!(client = %client.peer, "Redis and RDB files get only the default tenant");
+        tracing::warn!(client = %client.peer, "Redis and RDB files get only the default tenant; see INFO state");
     }
     let pool = &services.pool;
     let services = Arc::clone(services);
@@ -97,6 +97,8 @@ async fn serve(
     let mut outlet = Outlet::new(services, replica, stream.id, output)?;
     let exchange = async {
         let request = greet(&mut inlet, &mut outlet, stream, dataset).await?;
+        let resumes = request.position.is_some();
+        replication.note_follower(services, &replica.address(), resumes).await?;
         let sending = async {
             match introduction.wants_checkpoint {
                 true => checkpoint_sender::send(shared, &mut outlet).await,

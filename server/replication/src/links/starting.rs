@@ -102,6 +102,7 @@ pub(super) async fn finish_catching_up(
     let progress = Progress::Ferrokit { position, root_offset, upstream: None };
     records::save(store, &progress, Durability::Os).await?;
     services.state.leave_primary(store).await?;
+    services.state.claim_directory(store).await?;
     tracing::info!("this server has caught up with its replica");
     services.state.role.replace(order, Order::starting(None));
     Ok(())

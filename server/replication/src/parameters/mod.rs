@@ -45,6 +45,8 @@ ferrokit_server_core::parameters! {
     "repl-redis-features" Change::AtOnce, repl_redis_features: List<RedisFeatures> = List::new(RedisFeatures::empty());
     /// Milliseconds for which a primary holds writes after its start, until its replicas have connected.
     "repl-startup-wait" Change::AtStart, repl_startup_wait: Number = Number::new(3000, 0, INT);
+    /// Whether a store whose files are not those of its last run counts as a copy.
+    "detect-copies" Change::AtStart, detect_copies: Switch = Switch::new(true);
     /// A full sync drops the old data at its beginning, so it needs no room for both.
     "replica-drop-data-first" Change::AtOnce, replica_drop_data_first: Switch = Switch::new(false);
     /// Whether a replica answers reads while its link is down.

@@ -54,6 +54,7 @@ impl Replication {
         store: &Store,
         redis: Option<RedisPosition>,
     ) -> Result<()> {
+        self.claim_directory(store).await?;
         let heard_at_ms = store.env().clock.now().0;
         let contact = Contact { is_current: true, heard_at_ms, redis, ..self.contact() };
         self.set_contact(store, contact).await

@@ -13,9 +13,11 @@
 //! | [`succession`] | decides whether the data may be replaced |
 //! | [`credentials`], [`lineage`], `reign` | how copies of the data are compared; what a primary writes for that |
 //! | [`contact`], [`repairs`] | whether a replica may take over; whether the store was repaired |
+//! | [`attachment`] | whether the store is the one copy that acts on other systems |
 //! | [`hooks`] | what the features above this one add |
 //! | [`message`], [`framing`], `fields` | the protocol between two ferrokit servers |
 
+pub(crate) mod attachment;
 pub(crate) mod command_streams;
 pub(crate) mod contact;
 pub(crate) mod credentials;
@@ -46,6 +48,7 @@ use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::configuration::settings::primary::Primary;
 use ferrokit_server_core::scripts::Libraries;
 
+use self::attachment::Attachment;
 use self::command_streams::{CommandStreams, Extent};
 use self::hooks::Hooks;
 use self::records::Contact;
@@ -73,6 +76,7 @@ pub struct Replication {
     /// What connections have said in REPLCONF.
     pub(crate) introductions: PerClient<Introduction>,
     pub hooks: Hooks,
+    attachment: Attachment,
     contact: Mutex<Contact>,
     reign: tokio::sync::Mutex<Option<Reign>>,
     settings: Arc<Settings>,
@@ -133,6 +137,7 @@ impl Replication {
             counts: Counts::default(),
             introductions: PerClient::default(),
             hooks: Hooks::default(),
+            attachment: Attachment::default(),
             contact: Mutex::default(),
             reign: tokio::sync::Mutex::default(),
             settings: Arc::clone(settings),
@@ -157,7 +162,7 @@ impl Replication {
 #[async_trait(?Send)]
 impl ReplicaSet for Replication {
     async fn recover(&self, server: &Services) -> ferrokit_engine::Result<()> {
-        Self::recover(self, server.store(), &*server.host.fs).await
+        Self::recover(self, server).await
     }
 
     fn check_write(&self) -> Result<(), Refusal> {

@@ -12,6 +12,7 @@
 //! | `replicas` | while replicas are expected | [`ReplicaCount`] |
 //! | `lost` | once a repair has set files aside | a hash of those, without a format number |
 //! | `repaired` | from a repair until a full sync, or until the server leads | none |
+//! | `directory` | once a server has used the store | [the directory](Store::last_directory), without a format number |
 //! | `syncing` | during a full sync that has no old data beside it | none |
 //!
 //! Each record begins with a format number, 0.

@@ -2,8 +2,9 @@
 
 use ferrokit_engine::{Durability, Result};
 use ferrokit_redis::Store;
-use ferrokit_storage::Fs;
+use ferrokit_server_core::commands::Services;
 
+use super::attachment::Accession;
 use super::lineage::{Cause, Lineage};
 use super::records::{
     self, Contact, Dataset, OwnStream, PRIMARY_KEY, Progress, Record, ReplicaCount, RootPosition,
@@ -15,7 +16,9 @@ use crate::parameters::ReplicationSettings;
 
 impl Replication {
     /// Takes up replication where the last run has left it. The engine has just been opened.
-    pub async fn recover(&self, store: &Store, fs: &dyn Fs) -> Result<()> {
+    pub async fn recover(&self, server: &Services) -> Result<()> {
+        let store = server.store();
+        let fs = &*server.host.fs;
         if ferrokit_engines::is_read_only(&**store.own_engine()) {
             store.become_primary().await;
             return Ok(());
@@ -50,7 +53,13 @@ impl Replication {
             Some(_) => Cause::StartOfReplica,
             None => Cause::Start,
         };
-        self.lead(store, cause).await
+        self.lead(store, cause).await?;
+        let accession = match cause {
+            Cause::StartOfReplica => Accession::Departure,
+            _ => Accession::Restart,
+        };
+        self.review_attachment(server, accession).await;
+        Ok(())
     }
 
     /// Makes the store a primary's.

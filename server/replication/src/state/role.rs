@@ -45,6 +45,8 @@ pub struct Order {
     pub is_standing_by: bool,
     /// Present for a replica in a cluster.
     pub seat: Option<Seat>,
+    /// The primary that a command has made it leave, although the link was up.
+    pub left: Option<Primary>,
     /// Present if a primary is to close its region, and open it anew.
     pub renewal: Option<Renewal>,
 }
@@ -197,12 +199,15 @@ impl Role {
             return false;
         }
         let is_repeated = is_same && (before.is_repeated || !before.is_confirmed);
-        let confirmed = Order { is_confirmed: true, ..Order::default() };
+        let may_part =
+            primary.is_none() && !is_from_sentinel && state.link.phase == Phase::Connected;
+        let left = before.primary.clone().filter(|_| may_part);
+        let confirmed = Order { is_confirmed: true, left, ..Order::default() };
         self.give(&mut state, Order { primary, is_from_sentinel, is_repeated, ..confirmed });
         true
     }
 
-    /// Gives the order of a cluster, or of the start. Returns it with its number.
+    /// Gives the order of a cluster, of a primary that hands over, or of the start. Returns it with its number.
     pub fn assign(&self, order: Order) -> Order {
         let mut state = lock(&self.state);
         self.give(&mut state, order);

@@ -1,7 +1,7 @@
 //! TENANT: creates, changes and drops tenants.
 //!
-//! In a cluster these run on all shards, even on those without slots, whose files may still have
-//! data. Each can be repeated after it has reached only some.
+//! In a cluster these run on all shards. A removal needs even those without slots, whose files may
+//! still have data. Each can be repeated after it has reached only some.
 
 mod import;
 mod reports;
@@ -21,6 +21,7 @@ use ferrokit_server_core::commands::declaring::Commands;
 use ferrokit_server_core::commands::entry::Treatment;
 use ferrokit_server_core::commands::seams::DOWN;
 use ferrokit_server_core::tenants::definition::Definition;
+use ferrokit_server_federation::prefixes::Prefixes;
 use ferrokit_server_replication::state::Replication;
 
 const READS: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::STALE);
@@ -49,6 +50,7 @@ const INCOMPLETE: Refusal = Refusal::text(
 pub(crate) struct Peers {
     pub(crate) replication: Arc<Replication>,
     pub cluster: Option<Arc<Clustering>>,
+    pub(crate) prefixes: Arc<Prefixes>,
 }
 
 pub(crate) fn declare(commands: &mut Commands, peers: &Peers) {
@@ -69,15 +71,15 @@ pub(crate) fn declare(commands: &mut Commands, peers: &Peers) {
         .arguments(OPTIONS)
         .complexity("O(1)");
     group
-        .treated(Treatment::ON_EMPTY_SHARDS)
+        .treated(Treatment::ON_EMPTY_SHARDS | Treatment::NEEDS_EMPTY_SHARDS)
         .command("tenant|drop", Exactly(3), async |cx| remove(cx, false).await)
         .flags(WRITES | Flags::ALL_SHARDS)
         .summary("Removes a tenant with all its data, and disconnects its clients.")
         .arguments("name:string")
         .complexity("O(1)");
     group
-        .treated(Treatment::ON_EMPTY_SHARDS)
-        .command("tenant|erase", Exactly(3), async |cx| remove(cx, true).await)
+        .treated(Treatment::ON_EMPTY_SHARDS | Treatment::NEEDS_EMPTY_SHARDS)
+        .command_with("tenant|erase", Exactly(3), peers, erase)
         .flags(WRITES | Flags::ALL_SHARDS)
         .summary("Drops a tenant, and begins to remove its data from the files of the store.")
         .arguments("name:string")
@@ -196,6 +198,18 @@ fn answer_of(cx: &mut Context<'_>, changed: Result<CommitTicket>) -> Result<Vec<
             Ok(DONE.to_vec())
         }
     }
+}
+
+async fn erase(cx: &mut Context<'_>, peers: &Peers) -> Outcome {
+    let tenant = cx.services.tenants.get(cx.args.at(2)).ok();
+    if let Some(upstream) = tenant.and_then(|it| peers.prefixes.any_upstream_of(&it.name)) {
+        let text = format!(
+            "ERR the tenant has keys on the upstream '{upstream}': erase them there, and remove its \
+             routes first"
+        );
+        return Err(Refusal::Text(text.into()));
+    }
+    remove(cx, true).await
 }
 
 async fn remove(cx: &mut Context<'_>, erases: bool) -> Outcome {

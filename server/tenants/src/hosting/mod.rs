@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `keeper` | the task of one tenant, from its waking until it sleeps |
 //! | `removing` | clears and erases the data of dropped tenants |
-//! | `saving` | stores their counters and parameters |
+//! | `saving` | stores their counters, parameters and users |
 
 mod keeper;
 mod removing;
@@ -22,6 +22,8 @@ use ferrokit_server_core::system::rounds::next_round;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::users::StoredUsers;
+
 /// Apart from the relays, because a login waits for it.
 pub(crate) const LANE: Lane = Lane::new("ferrokit-tenants", 1);
 /// The pause between two looks at what rings no bell.
@@ -31,6 +33,7 @@ struct Hosting {
     server: Arc<Services>,
     /// Each makes an instance of a module.
     modules: Vec<fn() -> Module>,
+    users: Arc<StoredUsers>,
     /// The tenants that are awake, although nothing holds them.
     lingering: Cell<usize>,
     has_unsaved_sleepers: Cell<bool>,
@@ -48,7 +51,12 @@ impl Hosting {
     }
 }
 
-pub(crate) async fn run(server: Arc<Services>, modules: Vec<fn() -> Module>, stop: Stop) {
+pub(crate) async fn run(
+    server: Arc<Services>,
+    modules: Vec<fn() -> Module>,
+    users: Arc<StoredUsers>,
+    stop: Stop,
+) {
     let catalog = &server.tenants;
     let mut news = catalog.subscribe();
     let is_needed = news.wait_for(|()| catalog.count() > 0 || !catalog.removals().is_empty());
@@ -58,6 +66,7 @@ pub(crate) async fn run(server: Arc<Services>, modules: Vec<fn() -> Module>, sto
     let hosting = Rc::new(Hosting {
         server,
         modules,
+        users,
         lingering: Cell::new(0),
         has_unsaved_sleepers: Cell::new(false),
         is_stopping: Cell::new(false),
@@ -74,6 +83,7 @@ async fn answer_calls(hosting: &Rc<Hosting>, stop: &Stop) {
     chores.spawn_local(removing::clear_dropped(Rc::clone(hosting)));
     chores.spawn_local(removing::erase_cleared(Rc::clone(hosting)));
     chores.spawn_local(saving::save_sleepers_for_ever(Rc::clone(hosting)));
+    chores.spawn_local(saving::keep_users(Rc::clone(hosting)));
     let mut keepers = JoinSet::new();
     while let Some(Some(call)) = stop.cancels(calls.recv()).await {
         while keepers.try_join_next().is_some() {}
@@ -94,6 +104,7 @@ async fn answer_calls(hosting: &Rc<Hosting>, stop: &Stop) {
     _ = timeout(grace.saturating_add(RETRY_TIME), all_ended).await;
     chores.shutdown().await;
     keepers.shutdown().await;
+    _ = timeout(RETRY_TIME, saving::save_users(hosting)).await;
 }
 
 /// Has the engine count its data, so that the bytes of idle tenants are known too.

@@ -1,4 +1,4 @@
-//! Stores the counters of tenants, and the parameters that they have set.
+//! Stores the counters and users of tenants, and the parameters that they have set.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,6 +9,8 @@ use tokio::time::sleep;
 use super::Hosting;
 
 pub(super) const SAVE_PERIOD: Duration = Duration::from_secs(1);
+/// A look at the users costs as much as there are, so a burst of changes shares a few.
+const USERS_PAUSE: Duration = Duration::from_millis(10);
 
 /// Returns whether they are stored.
 pub(super) async fn save(hosting: &Hosting, tenant: &Tenant) -> bool {
@@ -40,4 +42,33 @@ pub(super) async fn save_sleepers_for_ever(hosting: Rc<Hosting>) {
         sleep(SAVE_PERIOD).await;
         save_sleepers(&hosting).await;
     }
+}
+
+pub(super) async fn keep_users(hosting: Rc<Hosting>) {
+    let server = &hosting.server;
+    let mut of_tenants = server.tenants.subscribe();
+    let mut of_users = server.access.users.subscribe();
+    loop {
+        let began = server.monotonic();
+        let is_done = save_users(&hosting).await;
+        sleep(USERS_PAUSE.max(server.monotonic().saturating_sub(began))).await;
+        tokio::select! {
+            _ = of_tenants.changed() => {}
+            _ = of_users.changed() => {}
+            () = sleep(SAVE_PERIOD), if !is_done => {}
+        }
+    }
+}
+
+/// Returns whether all are stored.
+pub(super) async fn save_users(hosting: &Hosting) -> bool {
+    let server = &hosting.server;
+    hosting.users.follow(server);
+    if !hosting.may_write() {
+        return hosting.users.are_saved(server);
+    }
+    let Err(refusal) = hosting.users.save(server).await else { return true };
+    server.persistence.note_refusal(&refusal);
+    tracing::debug!(%refusal, "the users of a tenant are stored later");
+    false
 }

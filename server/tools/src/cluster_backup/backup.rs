@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use ferrokit_engine::Result;
 use ferrokit_module::Module;
+use ferrokit_server_core::commands::seams::{Copies, Kept};
 use ferrokit_server_core::configuration::settings::paths::absolute;
 use ferrokit_server_replication::state::message::TENANTS_CAPABILITY;
 use ferrokit_slots::SlotSet;
@@ -105,6 +106,7 @@ impl Backup<'_> {
         if !unassigned.is_empty() && !self.allows_missing {
             return Err(lack(&unassigned, "have no owner"));
         }
+        self.tell_omissions().await;
         self.host.fs.create_dir_all(&self.directory)?;
         let clock = &self.host.env.clock;
         let mut progress_at = clock.monotonic();
@@ -133,6 +135,16 @@ impl Backup<'_> {
             tell(&format!("left out the slots {}", self.missing));
         }
         Ok(())
+    }
+
+    /// The user of a backup need not be allowed to ask that.
+    async fn tell_omissions(&self) {
+        let asking =
+            async { self.access.connect(&self.access.seed).await?.ask_line("INFO state").await };
+        let kept = Kept::all_in(&asking.await.unwrap_or_default());
+        if let Some(lacking) = Kept::left_out(&kept, Copies::CLUSTER_BACKUP) {
+            tell(&format!("left out: {lacking}"));
+        }
     }
 
     /// Asks all owners at once, so that their moments are close together.

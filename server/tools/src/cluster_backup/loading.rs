@@ -8,7 +8,9 @@ use std::time::Duration;
 use ferrokit_engine::{Clock, Result};
 use ferrokit_redis::Store;
 use ferrokit_redis::records::Records;
-use ferrokit_redis::transfer::{Selection, StillExport, records_chunk, region_chunk};
+use ferrokit_redis::transfer::{
+    RestoredFeeds, Selection, StillExport, records_chunk, region_chunk,
+};
 use ferrokit_server_cluster::state::slot_keys::{Listing, selection};
 use ferrokit_server_core::commands::importing::error_of;
 use ferrokit_server_core::system::rounds::next_round;
@@ -96,7 +98,13 @@ async fn check_primary(connection: &mut Connection, replaces: bool) -> Result<()
         return Err(refused(format!("{place} is in a region, and cannot be flushed: {advice}")));
     }
     connection.ask_line(&format!("CLUSTER RESTORESLOTS CHECK {VERSION}")).await?;
-    let mut has_keys = connection.ask(&[b"RANDOMKEY"]).await?.is_some();
+    let mut has_keys = match connection.ask(&[b"RANDOMKEY"]).await {
+        // Some keys have a route to an upstream.
+        Err(error) if error.to_string().contains("CROSSSERVER") => {
+            connection.info("keyspace", "db0").await?.is_some()
+        }
+        key => key?.is_some(),
+    };
     // RANDOMKEY hides the keys of other shards.
     for field in ["cluster_slots_stranded", "cluster_slots_unconfirmed"] {
         has_keys |= connection.info("cluster", field).await?.is_some_and(|it| it != "0");
@@ -149,6 +157,7 @@ impl Loading<'_> {
         filled.await.inspect_err(|_| {
             tell("the cluster stays down until a restore with --replace succeeds");
         })?;
+        tell_if_detached(&mut targets).await;
         Ok(targets.iter().map(|target| target.volume.keys).sum())
     }
 
@@ -217,6 +226,9 @@ impl Loading<'_> {
         for (source, shared) in parts(self.sources, slots) {
             self.send_keys(&mut sender, &source.store, &shared, |chunk| chunk).await?;
         }
+        if let Some(chunk) = self.feeds_chunk(slots, None).await? {
+            sender.send(&chunk).await?;
+        }
         for tenant in self.tenants {
             sender.send(&tenant.first_chunk()).await?;
             for (source, shared) in parts(self.sources, slots) {
@@ -224,9 +236,30 @@ impl Loading<'_> {
                 let store = source.store.on_partition(part.partition)?;
                 self.send_keys(&mut sender, &store, &shared, |it| tenant.keys_chunk(it)).await?;
             }
+            if let Some(chunk) = self.feeds_chunk(slots, Some(&tenant.name)).await? {
+                sender.send(&tenant.keys_chunk(chunk)).await?;
+            }
         }
         sender.await_answers(0).await?;
         connection.ask_line("CLUSTER RESTORESLOTS END").await.map(drop)
+    }
+
+    /// The feeds of a tenant, or of the default one, for the primary of these slots.
+    async fn feeds_chunk(&self, slots: &SlotSet, tenant: Option<&str>) -> Result<Option<Vec<u8>>> {
+        let mut restored = RestoredFeeds::new(selection(slots));
+        for source in self.sources {
+            let supplied = selection(&source.slots);
+            let added = match tenant.map(|name| source.tenants.get(name)) {
+                None => restored.add(&source.store, &source.metadata.feeds, &supplied).await,
+                Some(None) => continue,
+                Some(Some(part)) => {
+                    let store = source.store.on_partition(part.partition)?;
+                    restored.add(&store, &part.metadata.feeds, &supplied).await
+                }
+            };
+            added.map_err(error_of)?;
+        }
+        Ok(restored.into_chunk())
     }
 
     async fn send_keys(
@@ -271,6 +304,17 @@ impl Loading<'_> {
             }
         }
         Ok(())
+    }
+}
+
+async fn tell_if_detached(targets: &mut [Target]) {
+    for Target { connection, .. } in targets {
+        let detached = connection.info("replication", "detached").await;
+        if detached.is_ok_and(|it| it.as_deref() == Some("1")) {
+            return tell(
+                "the cluster joins no region and feeds no sink: send ATTACH once its original is stopped",
+            );
+        }
     }
 }
 

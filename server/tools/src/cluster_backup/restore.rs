@@ -33,7 +33,7 @@ pub(in super::super) const TOOL: Tool = Tool {
     details: "\
 ADDRESS is any server of the cluster, as for cluster-backup. The sources are read and checked first.
 Then the cluster is down until it has all keys. Its primaries keep their slots; if some slots have
-no owner, all are spread evenly.
+no owner, all are spread evenly. It joins no region and feeds no sink until it gets ATTACH.
 
   --from SOURCE          A directory of RDB files, or one file; with --to, an archive. Repeatable
   --to TIME              A time with its offset, such as 2027-01-05T10:00:00.250Z; or latest
@@ -42,7 +42,7 @@ no owner, all are spread evenly.
   --replace              Deletes the keys, functions, indexes and feeds that the cluster has
   --drop-other-tenants   With --replace: drops the tenants of the cluster that the sources lack
   --allow-missing-slots  Leaves the slots empty that no source has
-  --refuse-feeds         Fails if an archive or a store has feeds, which would become plain streams
+  --refuse-feeds         Fails if the sources have feeds, whose consumers would have to start over
   --scratch DIRECTORY    Where the sources are unpacked. The default is the working directory
   --scratch-options TEXT Engine options for that, such as memory=2GiB
   --tls                  Uses TLS, with --tls-ca-cert-file, --tls-cert-file and --tls-key-file
@@ -198,16 +198,18 @@ fn distribute_slots(sources: &mut Vec<Source>, allows_missing: bool) -> Result<(
 }
 
 fn tell_of_feeds(sources: &[Source], refuses: bool) -> Result<()> {
-    for source in sources {
-        let own = source.metadata.has_feeds.then(|| source.name.clone());
-        let tenants = source.tenants.iter().filter(|(_, it)| it.metadata.has_feeds);
-        for name in own.into_iter().chain(tenants.map(|(it, _)| part_name(&source.name, it))) {
-            if refuses {
-                return Err(refused(format!("{name} has feeds, which no restore brings back")));
-            }
-            tell(&format!("{name}: its feeds become plain streams; create them again"));
-        }
+    let mut parts = sources.iter().flat_map(|source| {
+        let tenants = source.tenants.iter();
+        let of_tenants = tenants.map(|(name, it)| (part_name(&source.name, name), &it.metadata));
+        [(source.name.clone(), &source.metadata)].into_iter().chain(of_tenants)
+    });
+    let Some((name, _)) = parts.find(|(_, metadata)| !metadata.feeds.is_empty()) else {
+        return Ok(());
+    };
+    if refuses {
+        return Err(refused(format!("{name} has feeds, whose consumers would have to start over")));
     }
+    tell("the feeds go on after their restored entries, with a new snapshot");
     Ok(())
 }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use ferrokit_archive::{Archive, Target, time};
 use ferrokit_engine::{EngineUrl, KeyspaceId, KvEngine, PartitionId, Result, UnixMillis};
+use ferrokit_redis::feeds::Feed;
 use ferrokit_redis::rdb::{self, Imported, LoadOptions, Loaded};
 use ferrokit_redis::records::Records;
 use ferrokit_redis::{ClientId, Store, Tally};
@@ -51,7 +52,7 @@ pub(super) struct Source {
 pub(super) struct Metadata {
     pub(super) records: Records,
     pub(super) libraries: Vec<Vec<u8>>,
-    pub(super) has_feeds: bool,
+    pub(super) feeds: Vec<Feed>,
     /// See [`Store::export_region`].
     pub(super) region: Option<Vec<u8>>,
 }
@@ -159,11 +160,14 @@ impl<'u> Unpacker<'u> {
     }
 
     fn metadata_of_file(&self, name: &str, loaded: Loaded) -> Result<Metadata> {
-        let ShardFields { records, feeds, region, .. } = ShardFields::of_file(&loaded)?;
+        let ShardFields { records, feeds, feeds_of_shard, region, .. } =
+            ShardFields::of_file(&loaded)?;
+        let exported = if feeds.is_empty() { feeds_of_shard } else { feeds };
+        let feeds = Feed::all_in(&exported).map_err(error_of)?;
         let Imported { records, omissions, .. } =
             rdb::import_module_data(self.template, &loaded, records);
         omissions.iter().for_each(|omission| tell(&format!("{name}: {omission}")));
-        Ok(Metadata { records, libraries: loaded.libraries, has_feeds: !feeds.is_empty(), region })
+        Ok(Metadata { records, libraries: loaded.libraries, feeds, region })
     }
 
     /// `None` if the archive lacks the moment, as that of a server which has joined or left does.
@@ -281,7 +285,7 @@ async fn metadata_of_store(name: &str, store: &Store) -> Result<Metadata> {
     let mut tally = Tally::default();
     let records = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally).records().await;
     let libraries = store.libraries().await.map_err(error_of)?;
-    let has_feeds = !store.feeds().await.map_err(error_of)?.is_empty();
+    let feeds = store.feeds().await.map_err(error_of)?;
     let region = store.export_region().await.map_err(error_of)?;
-    Ok(Metadata { records: records.map_err(error_of)?, libraries, has_feeds, region })
+    Ok(Metadata { records: records.map_err(error_of)?, libraries, feeds, region })
 }

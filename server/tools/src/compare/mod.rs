@@ -4,6 +4,7 @@
 //! *suspect* at first, because a replica lags. It is named if it differs in every later look too.
 
 mod arrays;
+mod definitions;
 mod graphs;
 mod keys;
 mod large_values;
@@ -21,6 +22,7 @@ use ferrokit_engine::{Env, Result, block_on};
 use ferrokit_module::Module;
 use ferrokit_server_core::server::program::show;
 
+use self::definitions::{FEED, INDEX, Kind, Listed, PIPELINE, TENANT};
 use self::pair::{Difference, Pair};
 use self::peer::{Peer, Value};
 use super::address::Address;
@@ -33,7 +35,8 @@ pub(crate) const TOOL: Tool = Tool {
     summary: "Names the keys in which two running servers differ",
     details: "\
 An ADDRESS is HOST:PORT, or redis://[[USER]:PASSWORD@]HOST[:PORT]. Each server may be Redis, Valkey or
-ferrokit-server. All databases and the libraries of functions are compared.
+ferrokit-server. All databases and the libraries of functions are compared, and the names of tenants,
+feeds, pipelines and indexes.
 REDISCLI_AUTH supplies a password that a server demands and its ADDRESS lacks.
 The exit code is 0 if they are equal, 1 if they differ, and 2 after a failure.
 
@@ -63,6 +66,9 @@ fn run(arguments: Arguments, _: Vec<Module>) -> Result<ExitCode> {
     })
 }
 
+/// By name.
+type Differences = BTreeMap<Vec<u8>, Difference>;
+
 struct Comparison<'e> {
     env: &'e Env,
     pair: Pair<'e>,
@@ -71,11 +77,12 @@ struct Comparison<'e> {
     limit: u32,
     ticker: Ticker<'e>,
     database: u32,
-    suspects: BTreeMap<Vec<u8>, Difference>,
+    suspects: Differences,
     suspect_bytes: usize,
     /// The keys of the first server.
     compared: u64,
     differences: u32,
+    omissions: BTreeSet<String>,
 }
 
 impl<'e> Comparison<'e> {
@@ -110,15 +117,21 @@ impl<'e> Comparison<'e> {
             suspect_bytes: 0,
             compared: 0,
             differences: 0,
+            omissions: BTreeSet::new(),
         })
     }
 
     /// Returns the number of differences.
     fn run(mut self) -> Result<u32> {
-        self.compare_libraries()?;
+        let differing = self.pair.differing_libraries()?;
+        self.settle_names("library", differing, &|pair| pair.differing_libraries())?;
+        self.compare_definitions(&TENANT)?;
+        self.compare_definitions(&PIPELINE)?;
         let mut databases = BTreeSet::new();
         for peer in &mut self.pair.peers {
             databases.extend(peer.used_databases()?);
+            let uncompared = peer.uncompared()?;
+            self.omissions.extend(uncompared.map(|it| format!("on {}: {it}", peer.name)));
         }
         for database in databases {
             self.database = database;
@@ -129,6 +142,7 @@ impl<'e> Comparison<'e> {
                 "not counted: idle consumers and counters that Redis does not replicate, first in {group}"
             ));
         }
+        self.omissions.iter().for_each(|omission| tell(&format!("not compared: {omission}")));
         let keys = self.compared;
         show(&match self.differences {
             0 => format!("equal: {keys} keys\n"),
@@ -140,18 +154,29 @@ impl<'e> Comparison<'e> {
         Ok(self.differences)
     }
 
-    fn compare_libraries(&mut self) -> Result<()> {
-        let mut differing = self.pair.differing_libraries()?;
+    fn compare_definitions(&mut self, kind: &Kind) -> Result<()> {
+        let Listed { differing, omission } = self.pair.compare_names(kind)?;
+        self.omissions.extend(omission);
+        self.settle_names(kind.name, differing, &|pair| Ok(pair.compare_names(kind)?.differing))
+    }
+
+    /// Reports those that differ in every later look too.
+    fn settle_names(
+        &mut self,
+        kind: &str,
+        mut differing: Differences,
+        look: &dyn Fn(&mut Pair<'_>) -> Result<Differences>,
+    ) -> Result<()> {
         for _ in 0..self.rechecks {
             if differing.is_empty() {
                 break;
             }
             self.wait();
-            let again = self.pair.differing_libraries()?;
+            let again = look(&mut self.pair)?;
             differing.retain(|name, _| again.contains_key(name));
         }
         for (name, difference) in differing {
-            self.report(&format!("library \"{}\": {difference}", name.escape_ascii()))?;
+            self.report(&format!("{kind} \"{}\": {difference}", name.escape_ascii()))?;
         }
         Ok(())
     }
@@ -164,6 +189,8 @@ impl<'e> Comparison<'e> {
                 return self.report(&line);
             }
         }
+        self.compare_definitions(&FEED)?;
+        self.compare_definitions(&INDEX)?;
         for side in [0, 1] {
             let mut cursor = b"0".to_vec();
             while !self.is_at_limit() {

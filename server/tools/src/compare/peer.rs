@@ -1,6 +1,6 @@
 //! [`Peer`]: a blocking connection to one of the two servers, in RESP2.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use ferrokit_engine::{Error, Result};
 use ferrokit_redis_client::Fault;
 pub(super) use ferrokit_redis_client::Value;
 use ferrokit_redis_client::blocking::{Connection, connect};
+use ferrokit_server_core::commands::seams::{Copies, Kept};
 
 use super::super::address::Address;
 use super::TOOL;
@@ -107,6 +108,13 @@ impl Peer {
         Ok(databases)
     }
 
+    /// What it has that a comparison does not look at.
+    pub(super) fn uncompared(&mut self) -> Result<Option<String>> {
+        let info = self.ask_any(&[b"INFO", b"state"])?;
+        let kept = Kept::all_in(&String::from_utf8_lossy(info.bytes()));
+        Ok(Kept::left_out(&kept, Copies::COMPARE))
+    }
+
     /// The source of each library, by its name.
     pub(super) fn libraries(&mut self) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
         let reply = self.ask_any(&[b"FUNCTION", b"LIST", b"WITHCODE"])?;
@@ -117,6 +125,15 @@ impl Peer {
             (text_of("library_name"), text_of("library_code"))
         };
         Ok(listed.items().iter().map(entry).collect())
+    }
+
+    /// The names with which it answers a request. `None` if the user may not ask that.
+    pub(super) fn names(&mut self, words: &[&[u8]]) -> Result<Option<BTreeSet<Vec<u8>>>> {
+        let reply = self.ask_any(words)?;
+        if reply.error().is_some() && !is_unknown_command(&reply) {
+            return Ok(None);
+        }
+        Ok(Some(reply.items().iter().map(|name| name.bytes().to_vec()).collect()))
     }
 
     /// Takes the reply of SCAN, HSCAN or SSCAN apart: the next cursor, and what was found.

@@ -199,3 +199,28 @@ fn a_replica_of_no_one_is_an_empty_primary_and_can_follow_again() {
     await_whole(&members);
     assert_eq!(dbsize(replica), 2);
 }
+
+#[test]
+fn only_the_removal_of_a_tenant_needs_a_primary_without_slots() {
+    let [low, high] = cluster(&[]);
+    let mut members = [low, high, Member::start(&[])];
+    members[2].order(&format!("CLUSTER MEET {}", members[0].address()));
+    await_whole(&members);
+    let [low, _, witness] = &mut members;
+    low.order("TENANT CREATE old MAXOPS 1000");
+    assert_eq!(witness.ask("TENANT LIST").array(), [text("old")]);
+    witness.kill();
+    low.await_info("cluster_failed_nodes", "1");
+    low.order("TENANT CREATE new");
+    low.order("TENANT ALTER old MAXOPS 2345");
+    assert_error(low.ask("TENANT DROP old"), "CLUSTERDOWN");
+    let both = ["new", "old"].map(text);
+    assert_eq!(low.ask("TENANT LIST").array(), both);
+
+    witness.restart();
+    await_whole(&members);
+    let [low, _, witness] = &members;
+    low.give("0 100", witness);
+    assert_eq!(witness.ask("TENANT LIST").array(), both);
+    assert!(witness.ask("TENANT INFO old").array().contains(&Value::Integer(2345)));
+}

@@ -44,7 +44,7 @@ impl Bench {
         let counters = Arc::<Counters>::default();
         let clock = Arc::<StoppedWallClock>::default();
         let host = machine::host(&machine, Arc::clone(&clock), Arc::default());
-        let server = machine::start(&host, url, Arc::clone(&counters));
+        let server = machine::start(&host, url, &[], Arc::clone(&counters));
         Self { client: Client::connect(server.port()), server, machine, clock, counters }
     }
 

@@ -79,7 +79,12 @@ pub(super) fn host(
     Host { env, fs: machine.host().fs, background }
 }
 
-pub(super) fn start(host: &Host, engine: &str, counters: Arc<Counters>) -> Server {
+pub(super) fn start(
+    host: &Host,
+    engine: &str,
+    further: &[(&str, &str)],
+    counters: Arc<Counters>,
+) -> Server {
     let mut config = Config::default();
     let settings = [
         ("port", "0"),
@@ -88,7 +93,7 @@ pub(super) fn start(host: &Host, engine: &str, counters: Arc<Counters>) -> Serve
         ("appendfsync", "no"),
         ("enable-debug-command", "yes"),
     ];
-    for (name, value) in settings {
+    for (name, value) in settings.iter().chain(further) {
         config.set(name, value).unwrap();
     }
     Server::start_wrapped(host, &config, |inner| Arc::new(Meter { inner, counters })).unwrap()

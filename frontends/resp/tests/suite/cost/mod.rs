@@ -13,6 +13,7 @@ mod connection;
 mod machine;
 mod meter;
 mod row;
+mod shared;
 mod world;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,12 +93,14 @@ fn lines_of(table: &'static str) -> impl Iterator<Item = &'static str> {
 }
 
 /// Returns the rows that cost too much, as `ballast | row`, each with its figures.
-fn excesses(url: &str, ballasts: &[Ballast]) -> BTreeMap<String, String> {
-    let mut rows = Row::all();
-    let includes_scripts = effort(false, true);
-    rows.retain(|row| includes_scripts || !row.is_in_script);
+fn excesses(
+    url: &str,
+    settings: &[(&str, &str)],
+    rows: &[Row],
+    ballasts: &[Ballast],
+) -> BTreeMap<String, String> {
     let measure = |ballast| -> Vec<Cost> {
-        let mut world = World::new(url, ballast);
+        let mut world = World::new(url, settings, ballast);
         let cost =
             |row: &Row| if row.meets(ballast) { world.measure(*row) } else { Cost::default() };
         rows.iter().map(cost).collect()
@@ -121,7 +124,10 @@ fn excesses(url: &str, ballasts: &[Ballast]) -> BTreeMap<String, String> {
 }
 
 fn check(engine: &str, options: &str, ballasts: &[Ballast]) {
-    let found = excesses(&format!("{engine}:data?{options}"), ballasts);
+    let mut rows = Row::all();
+    let includes_scripts = effort(false, true);
+    rows.retain(|row| includes_scripts || !row.is_in_script);
+    let found = excesses(&format!("{engine}:data?{options}"), &[], &rows, ballasts);
     let report: String = found
         .iter()
         .map(|(name, costs)| format!("costs too much: {engine} | {name}\n    {costs}\n"))
@@ -147,7 +153,7 @@ fn commands_cost_what_they_touch_on_lsm() {
 #[test]
 fn every_command_has_a_row() {
     let covered: BTreeSet<String> = Row::all().into_iter().flat_map(Row::names).collect();
-    let mut missing = World::new("memory:", Ballast::None).command_names();
+    let mut missing = World::new("memory:", &[], Ballast::None).command_names();
     missing.retain(|name| !covered.contains(name));
     assert!(missing.is_empty(), "rows.txt lacks {missing:?}");
 }

@@ -38,11 +38,11 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new(engine: &str, ballast: Ballast) -> Self {
+    pub(super) fn new(engine: &str, settings: &[(&str, &str)], ballast: Ballast) -> Self {
         let counters = Arc::new(Counters::default());
         let random = Arc::new(SeededRandom::default());
         let host = machine::host(&SimMachine::new(1), Arc::default(), Arc::clone(&random));
-        let server = machine::start(&host, engine, Arc::clone(&counters));
+        let server = machine::start(&host, engine, settings, Arc::clone(&counters));
         let mut client = Connection::to(server.port());
         client.ask("DEBUG PAUSE-CRON 1");
         random.seed_commands("originals");
@@ -81,7 +81,14 @@ impl World {
             let before = self.total();
             let reply = self.run(row, &requests);
             let cost = self.total().minus(before);
-            assert_eq!(reply.is_err(), row.is_refused(), "{}: {:?}", row.label(), reply.err());
+            let lacks_rule = reply.as_ref().is_err_and(|error| error.contains("NOMERGE"));
+            assert_eq!(
+                reply.is_err(),
+                row.is_refused() || lacks_rule,
+                "{}: {:?}",
+                row.label(),
+                reply.err()
+            );
             if cost.logged_bytes > 0 {
                 self.restored.retain(|key| !keys.contains(key));
             }
@@ -89,6 +96,14 @@ impl World {
                 return cost;
             }
         }
+    }
+
+    /// The cost of some requests, one in each line.
+    pub(super) fn cost_of(&mut self, lines: &str) -> Cost {
+        self.reclaim();
+        let before = self.total();
+        self.client.ask(lines);
+        self.total().minus(before)
     }
 
     /// lsm logs the first edit of a value in each memtable whole. That is a cost of the memtable

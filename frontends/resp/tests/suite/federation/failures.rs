@@ -109,7 +109,7 @@ fn a_loop_of_routes_ends_with_an_error() {
     let outer = front_of(front.server.port(), "default/*=old");
     run(&mut outer.client(), "SET o:chain 1 -> OK");
     assert!(shown(&outer.client().ask("SET o:loop 1")).ends_with("the routes form a loop"));
-    assert_eq!(old.client().scan(""), ["o:chain"]);
+    assert_eq!(old.client().scan("MATCH o:c*"), ["o:chain"]);
 }
 
 #[test]

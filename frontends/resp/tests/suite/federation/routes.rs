@@ -25,6 +25,7 @@ fn the_longest_prefix_decides_and_two_servers_are_an_error() {
          WAIT 0 0 -> ERR this connection has written to an upstream...",
     );
     assert_eq!(old.client().scan(""), ["*=x", "o:1", "o:here", "o:z"]);
+    run(&mut front.client(), "CONFIG SET federation-partial-reads yes -> OK");
     assert_eq!(front.client().scan(""), ["o", "o:here:1", "p"]);
 }
 
@@ -37,7 +38,20 @@ fn a_prefix_moves_while_clients_stay_connected() {
     assert_eq!(configure(&mut front.client(), "federation-routes", routes), "OK");
     let port = front.server.port();
     run(&mut old.client(), &format!("MIGRATE 127.0.0.1 {port} cart:1 0 60000 -> OK"));
-    run(&mut client, "GET cart:1 -> a\nGET user:1 -> b\nKEYS * -> [user:1]");
+    run(
+        &mut client,
+        "GET cart:1 -> a
+         GET user:1 -> b
+         KEYS cart:* -> [cart:1]
+         KEYS u?er:* -> [user:1]
+         SCAN 0 MATCH * COUNT 100 MATCH cart:[0-9] -> [0 [cart:1]]
+         KEYS car* -> CROSSSERVER The keys that 'keys' could find...
+         SCAN 0 -> CROSSSERVER...
+         DBSIZE -> CROSSSERVER...
+         RANDOMKEY -> CROSSSERVER...
+         CONFIG SET federation-partial-reads yes -> OK
+         KEYS * -> [user:1]",
+    );
     let replies = pipeline(&mut client, &["CONFIG SET federation-routes ", "KEYS *"]);
     assert_eq!(replies, ["OK", "[cart:1]"]);
 }
@@ -137,4 +151,40 @@ fn in_a_cluster_the_owner_of_the_slot_forwards() {
     assert_eq!(pipeline(&mut client, &["INCR o:a", "INCR o:b"]), ["2", "1"]);
     run(&mut client, "MGET o:a o:b -> CROSSSLOT...\nMGET o:{a} {a} -> CROSSSERVER...");
     assert_eq!(old.client().scan(""), ["o:a", "o:b"]);
+}
+
+#[test]
+#[cfg(all(feature = "search", feature = "timeseries"))]
+fn a_query_that_could_miss_routed_keys_is_refused() {
+    let (front, _old) = pair("default/cart:old:*=old");
+    let mut client = front.client();
+    run(
+        &mut client,
+        "FT.CREATE users PREFIX 1 user: SCHEMA name TEXT -> OK
+         FT.SEARCH users * -> [0]
+         TS.QUERYINDEX unit=watt -> CROSSSERVER...
+         FT.CREATE carts PREFIX 1 cart: SCHEMA item TEXT -> OK
+         FT.SEARCH carts * -> CROSSSERVER...
+         FT.DROPINDEX carts -> OK
+         CONFIG SET federation-routes default/*=old -> OK
+         FT.CREATE carts PREFIX 1 cart: SCHEMA item TEXT -> OK
+         FT.SEARCH carts * -> [0]",
+    );
+    let routes = "default/*=old default/cart:*=local";
+    assert_eq!(configure(&mut client, "federation-routes", routes), "OK");
+    let replies = pipeline(&mut client, &["FT._LIST", "FT.SEARCH carts *", "GET k"]);
+    assert!(replies[0] == "[carts]" && replies[1].starts_with("CROSSSERVER"), "{replies:?}");
+}
+
+#[test]
+fn a_tenant_with_keys_on_an_upstream_is_not_erased() {
+    let (front, _old) = pair("shop/order:*=old");
+    run(&mut tenant(&front, "shop"), "SET order:1 v -> OK");
+    run(
+        &mut front.client(),
+        "TENANT ERASE shop -> ERR the tenant has keys on the upstream 'old'...
+         TENANT LIST -> [shop]
+         CONFIG SET federation-routes shop/*=local -> OK
+         TENANT ERASE shop -> OK",
+    );
 }

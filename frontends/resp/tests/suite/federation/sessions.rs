@@ -77,7 +77,7 @@ fn a_script_runs_where_its_declared_keys_are() {
     );
     run(
         &mut client,
-        "EVAL return(redis.call('incr','o:n')) 0 -> CROSSSERVER A script...\nKEYS * -> [n]",
+        "EVAL return(redis.call('incr','o:n')) 0 -> CROSSSERVER A script...\nKEYS n* -> [n]",
     );
 }
 

@@ -13,6 +13,7 @@ const EXEMPT: &[(&str, &str)] = &[
     ("cdc.", "they change feeds, which no feed captures"),
     ("pipeline.", "definitions are no keys, and their streams are written as by XADD"),
     ("region|", "the members of a mesh are no keys"),
+    ("attach", "it changes no key"),
     ("function|", "functions are no keys"),
     ("tenant|", "tenants are no keys"),
     ("ft.", "indexes are no keys, and documents are deleted as by DEL"),

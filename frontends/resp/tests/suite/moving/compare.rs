@@ -201,3 +201,21 @@ fn graphs_are_compared_by_their_contents() {
     ];
     check_beside_redis("GRAPH.QUERY g UNWIND(range(1,300))AS`n`CREATE(:A{n:n})-[:R]->()", &changes);
 }
+
+#[test]
+fn what_a_server_has_beside_its_keys_is_compared_by_name() {
+    let servers = [(); 2].map(|()| TestServer::on("hybridlog:"));
+    let [first, second] = servers.each_ref().map(|it| it.server.port());
+    let mut clients = servers.each_ref().map(TestServer::client);
+    let definitions =
+        ["TENANT CREATE shop", "CDC.CREATE f PREFIX k", "PIPELINE.CREATE p FROM f TO STREAM out"];
+    run_all(&mut clients[0], definitions.map(String::from));
+    let text = printed(&comparison(first, second, &["--pause", "1"]), 1);
+    for what in ["tenant \"shop\"", "feed \"f\"", "pipeline \"p\""] {
+        assert!(text.contains(&format!("{what}: missing on 127.0.0.1:{second}")), "{text}");
+    }
+    run_all(&mut clients[1], ["TENANT CREATE shop".to_owned()]);
+    let told = comparison(first, second, &["--pause", "1"]).stderr;
+    let told = String::from_utf8_lossy(&told);
+    assert!(told.contains("not compared: the keys of the tenant \"shop\""), "{told}");
+}

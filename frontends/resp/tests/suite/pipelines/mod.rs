@@ -10,6 +10,7 @@ mod functions;
 pub(crate) mod receiver;
 mod streams;
 mod webhooks;
+mod whole;
 
 use crate::support::{Client, Value, request, until};
 
@@ -21,7 +22,7 @@ pub(crate) fn order(client: &mut Client, words: &str) {
 }
 
 #[track_caller]
-fn expect_error(reply: Value, part: &str) {
+pub(crate) fn expect_error(reply: Value, part: &str) {
     assert!(matches!(&reply, Value::Error(text) if text.contains(part)), "{reply:?}, not {part}");
 }
 

@@ -20,8 +20,11 @@ fn a_message_has_an_id_and_every_byte_of_its_entry() {
     order(client, &format!("EVAL redis.call('XADD','in','1-2',{fields}) 0"));
     order(client, "PIPELINE.CREATE p FROM in TO SINK hook");
     await_property(client, "delivered", "1");
+    let id = receiver.state().requests[0].messages[0]["id"].clone();
+    let parts = Vec::from_iter(id.as_str().unwrap().split('/'));
+    assert!(matches!(parts[..], ["p", origin, "1-2"] if origin.len() == 16), "{id}");
     let expected = json!({
-        "id": "p/48068d8a56def9a6/1-2",
+        "id": id,
         "fields": { "text": "'é\n", "bytes": { "base64": "/wA=" } },
         "other_fields": [["text", "again"], [{ "base64": "/g==" }, "name"]],
     });

@@ -13,14 +13,14 @@ use ferrokit_testing::PATIENCE;
 use super::proxy::spawn;
 use crate::support::{Client, Value, request};
 
-pub(super) struct Dice(SimRandom);
+pub(crate) struct Dice(SimRandom);
 
 impl Dice {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self(SimRandom::new(seed))
     }
 
-    pub(super) fn below(&self, bound: u64) -> u64 {
+    pub(crate) fn below(&self, bound: u64) -> u64 {
         self.0.next_u64() % bound
     }
 

@@ -8,7 +8,7 @@ mod failover;
 mod feeds;
 mod following;
 mod limits;
-mod load;
+pub(crate) mod load;
 mod mistakes;
 mod pipelines;
 mod proxy;
@@ -172,7 +172,7 @@ impl Node {
 }
 
 /// The seed of a random test, and the number of its rounds.
-fn seed_and_rounds(usual_rounds: u64) -> (u64, u64) {
+pub(crate) fn seed_and_rounds(usual_rounds: u64) -> (u64, u64) {
     (seed(), variable("FERROKIT_ROUNDS").unwrap_or(effort(1, 4) * usual_rounds))
 }
 

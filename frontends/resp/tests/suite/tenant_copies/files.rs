@@ -34,7 +34,7 @@ fn the_tools_copy_one_tenant_and_leave_the_others() {
     for engine in [HYBRIDLOG, LSM] {
         let mut node = exported(engine);
         let tool = |words: &str| node.tool(&format!("{words} --engine {engine}"));
-        assert!(tool("export all.rdb").unwrap().contains("left out 2 tenants"));
+        assert!(tool("export all.rdb").unwrap().contains("left out: tenants (2)"));
         assert!(tool("export idle.rdb --tenant idle").unwrap_err().contains("no such tenant"));
         assert!(tool("import all.rdb --tenant shop").unwrap_err().contains("exists already"));
         tool("import shop.rdb --tenant idle").unwrap();

@@ -258,8 +258,12 @@ fn tenants_that_wake_with_indexes_do_not_hold_up_an_erasure() {
 #[cfg(target_os = "linux")]
 fn a_thousand_tenants_with_a_feed_add_no_thread() {
     let server = ChildServer::start(&["--engine", "memory:"]);
-    let threads =
-        || std::fs::read_dir(format!("/proc/{}/task", server.child.id())).unwrap().count();
+    let threads = || {
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", server.child.id())).unwrap();
+        let names = tasks.flat_map(|task| std::fs::read(task.unwrap().path().join("comm")));
+        // The process has one of these from its first timer on, whenever that comes.
+        names.filter(|name| !name.starts_with(b"ferrokit-timers")).count()
+    };
     let mut operator = server.client();
     // Its client keeps a tenant awake.
     let mut add_with_feed = |number: usize| {

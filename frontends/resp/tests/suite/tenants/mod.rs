@@ -8,6 +8,7 @@ mod lifecycle;
 mod logins;
 mod quotas;
 mod stored;
+mod users;
 
 use crate::support::*;
 

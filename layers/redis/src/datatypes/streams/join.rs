@@ -183,7 +183,7 @@ async fn join_group(
     progress: &SharedProgress,
     added: &[StreamId],
 ) -> Result<()> {
-    let Some(group) = Group::find(stream, name).await? else {
+    let Some(mut group) = Group::find(stream, name).await? else {
         let owner = Owner::allocate(stream)?;
         let group = Group { owner, last_id: progress.start, entries_read: None };
         group.save(stream, name).await?;
@@ -193,13 +193,20 @@ async fn join_group(
         return skip(stream, (name, group), progress, last.unwrap_or_default()).await;
     };
     let mut last_covered = StreamId::MIN;
+    let mut passed = 0;
     for (done, &id) in added.iter().enumerate() {
         if progress.covers(id) {
             last_covered = id;
+            passed += u64::from(id <= group.last_id);
         } else if id <= group.last_id {
             PENDING.put(stream, &Marks::Late.key(group.owner, id), &[]).await?;
         }
         stream.pace(done).await;
+    }
+    // Otherwise its backlog would count these as lost.
+    if let Some(read) = group.entries_read.as_mut().filter(|_| passed > 0) {
+        *read += passed;
+        group.advance(stream, name).await?;
     }
     for ids in &progress.grown {
         last_covered = last_covered.max(*ids.end());

@@ -142,6 +142,16 @@ impl Followers {
         }
     }
 
+    pub(crate) fn has_prefix(
+        &self,
+        database: KeyspaceId,
+        is_meant: &dyn Fn(&[u8]) -> bool,
+    ) -> bool {
+        let queues = self.queues.read().unwrap_or_else(PoisonError::into_inner);
+        let own = queues.iter().filter(|queue| queue.database == database);
+        own.flat_map(|queue| &queue.prefixes).any(|prefix| is_meant(prefix))
+    }
+
     /// Whether any follower has prefixes. Only then a commit needs [passes](Self::admit).
     #[inline]
     pub(crate) fn has_any(&self) -> bool {

@@ -17,7 +17,7 @@ const RECENT_KEYS: usize = 1024;
 
 pub(crate) struct Queue {
     pub(super) database: KeyspaceId,
-    prefixes: Vec<Box<[u8]>>,
+    pub(super) prefixes: Vec<Box<[u8]>>,
     /// A follower of a type has no prefixes.
     pub(super) value_type: Option<TypeName>,
     pending: Mutex<Pending>,

@@ -11,6 +11,8 @@ use crate::layout::kind::Kind;
 use crate::layout::type_name::TypeName;
 use crate::store::Store;
 
+const NO_FLUSH: &str = "a database with shared keys cannot be swapped, or flushed in one step";
+
 /// The keys that a store shares with other regions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SharedKeys {
@@ -46,6 +48,7 @@ pub(crate) struct Membership {
     pub(crate) merged_types: OnceLock<Vec<TypeName>>,
     pub(crate) writer: AtomicU64,
     refused_writes: AtomicU64,
+    evicts: AtomicBool,
 }
 
 impl Store {
@@ -137,14 +140,23 @@ impl Store {
     /// Refuses a flush or a swap of these databases, if one may have shared keys.
     pub(crate) fn check_none_shared(&self, databases: &[KeyspaceId]) -> Result<()> {
         if databases.iter().any(|database| self.shares_any(*database)) {
-            return Err(self.no_merge("a database with shared keys cannot be flushed or swapped"));
+            return Err(self.no_merge(NO_FLUSH));
         }
         Ok(())
     }
 
     /// Whether no key is local.
-    pub(crate) fn shares_all(&self) -> bool {
+    pub fn shares_all(&self) -> bool {
         (0..self.databases()).all(|number| self.is_in_shared_scope(KeyspaceId(number), &[]))
+    }
+
+    /// Lets eviction take shared keys, or not. Other regions get such an eviction as a deletion.
+    pub fn set_shared_eviction(&self, evicts: bool) {
+        self.recording.membership.evicts.store(evicts, Ordering::Relaxed);
+    }
+
+    pub(crate) fn evicts_shared_keys(&self) -> bool {
+        self.recording.membership.evicts.load(Ordering::Relaxed)
     }
 
     /// How often [`no_merge`](Self::no_merge) was called.

@@ -31,6 +31,8 @@ pub(crate) struct Described {
     pub(crate) is_within_write: bool,
     /// The store itself writes. No full feed refuses that, and no other region gets it.
     pub(crate) is_upkeep: bool,
+    /// Other regions get that upkeep after all.
+    pub(crate) is_shared_upkeep: bool,
     /// Why the store removes keys.
     pub(crate) cause: Option<&'static str>,
     /// The keys only change their store, which is no change of the data.
@@ -79,7 +81,9 @@ impl Overlay {
     /// Whether the replicator gets the writes of shared keys.
     #[inline]
     pub(crate) fn is_captured(&self) -> bool {
-        !(self.described.is_join || self.described.is_unrecorded || self.described.is_upkeep)
+        let described = &self.described;
+        let is_local_upkeep = described.is_upkeep && !described.is_shared_upkeep;
+        !(described.is_join || described.is_unrecorded || is_local_upkeep)
     }
 
     /// Whether the commit may have a reader.

@@ -29,7 +29,7 @@ const MALFORMED: Refusal = Refusal::text("ERR a chunk about tenants is malformed
 pub(in super::super) struct ArrivingTenants {
     server: Arc<Services>,
     slots: SlotSet,
-    /// The shard has no slots yet, so it has missed the changes of indexes, functions and feeds.
+    /// The shard has no slots yet, so it may have missed changes of quotas, indexes, functions and feeds.
     is_first: bool,
     tenants: HashMap<String, ArrivingTenant>,
 }
@@ -81,11 +81,9 @@ impl ArrivingTenants {
         match action {
             // Its name may belong to another tenant by now.
             Action::Definition(_) | Action::Metadata(_) if arriving.tenant.is_dropped() => {}
-            Action::Definition(bytes) if arriving.is_new => {
-                let replace = |old: &mut Definition| {
-                    Definition::decode(&bytes).map(|new| *old = new).ok_or(MALFORMED)
-                };
-                server.tenants.alter(server.store(), name.as_bytes(), replace).await?;
+            Action::Definition(bytes) if arriving.is_new || self.is_first => {
+                let definition = Definition::decode(&bytes).ok_or(MALFORMED)?;
+                set_definition(server, &arriving.tenant, definition).await?;
             }
             Action::Metadata(metadata) if arriving.is_new || self.is_first => {
                 set_metadata(server, &arriving.tenant, &metadata).await?;
@@ -116,9 +114,12 @@ impl ArrivingTenants {
 
     async fn begin(&mut self, name: String, definition: Definition) -> Result<()> {
         let server = &*self.server;
-        let is_new = server.tenants.get(name.as_bytes()).is_err();
-        if is_new {
-            server.tenants.create(server.store(), name.as_bytes(), definition).await?;
+        let known = server.tenants.get(name.as_bytes()).ok();
+        let is_new = known.is_none();
+        match known {
+            None => _ = server.tenants.create(server.store(), name.as_bytes(), definition).await?,
+            Some(tenant) if self.is_first => set_definition(server, &tenant, definition).await?,
+            Some(_) => {}
         }
         let tenant = server.tenants.get(name.as_bytes())?;
         if self.is_first && !is_new && has_metadata(server, &tenant).await? {
@@ -179,6 +180,19 @@ impl ArrivingTenant {
             import.end(services.store());
         }
     }
+}
+
+async fn set_definition(server: &Services, tenant: &Arc<Tenant>, new: Definition) -> Result<()> {
+    if *tenant.definition() == new {
+        return Ok(());
+    }
+    let replace = |old: &mut Definition| {
+        old.clone_from(&new);
+        Ok(())
+    };
+    server.tenants.alter(server.store(), tenant.name.as_bytes(), replace).await?;
+    server.awake_tenants.of(tenant).iter().for_each(|awake| awake.refresh_tenant());
+    Ok(())
 }
 
 async fn flushes_of(server: &Services, tenant: &Arc<Tenant>) -> u64 {

@@ -213,23 +213,10 @@ fn delete_users(cx: &mut Context<'_>) -> Outcome {
 
 /// Audits a change, and disconnects the clients whose user or subscription it takes away.
 fn enforce(cx: &mut Context<'_>, change: Change) {
-    let clients = &cx.services.clients;
-    let (user, suspects) = match &change {
-        Change::Changed(user) => (user, Vec::new()),
-        Change::LostTopics(user) => {
-            let permissions = user.permissions();
-            let tenant =
-                permissions.tenant().and_then(|it| cx.services.tenants.get(it.as_bytes()).ok());
-            let awake = tenant.and_then(|tenant| cx.services.awake_tenants.of(&tenant));
-            let pubsub = &awake.as_ref().unwrap_or(cx.services).clients.pubsub;
-            (user, pubsub.subscribers_where(|topic| !permissions.allows_topic(topic)))
-        }
-        Change::Moved(user) | Change::Removed(user) => (user, clients.table.all()),
-    };
     let event =
         if matches!(change, Change::Removed(_)) { Event::user_removed } else { Event::user_set };
-    cx.session.audit(cx.services, || event(user));
-    for client in suspects.iter().filter(|client| client.belongs_to(user)) {
+    cx.session.audit(cx.services, || event(change.user()));
+    for client in permission::ousted_by(cx.services, &change) {
         if client.id == cx.session.client.id {
             // The reply is sent first.
             cx.session.is_closing = true;

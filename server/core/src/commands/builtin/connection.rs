@@ -108,8 +108,10 @@ fn echo(cx: &mut Context<'_>) -> Outcome {
 
 /// `AUTH [user] password`. A password alone is an error if none is configured.
 fn auth(cx: &mut Context<'_>) -> Outcome {
+    let users = &cx.services.access.users;
+    let is_open = users.default_user().permissions().takes_any_password();
     let (user, password) = match cx.args.len() {
-        2 if cx.services.access.users.default_user().permissions().takes_any_password() => {
+        2 if is_open && !users.is_nameless_password(cx.args.at(1)) => {
             return Err(Refusal::text(
                 "ERR AUTH <password> called without any password configured for the default user. \
                  Are you sure your configuration is correct?",

@@ -99,16 +99,30 @@ fn check_flush_option(cx: &Context<'_>) -> Result<(), Refusal> {
     if cx.args.len() == 1 + usize::from(has_option) { Ok(()) } else { Err(Refusal::SYNTAX) }
 }
 
+/// A transaction needs a flush in one step, which shared keys refuse.
+fn flushes_key_by_key(cx: &Context<'_>, databases: &[KeyspaceId]) -> bool {
+    let store = cx.db.store();
+    !cx.origin.is_in_transaction() && databases.iter().any(|database| store.shares_any(*database))
+}
+
 async fn flush_db(cx: &mut Context<'_>) -> Outcome {
     check_flush_option(cx)?;
-    cx.db.flush().await?;
+    let database = cx.db.keyspace();
+    match flushes_key_by_key(cx, &[database]) {
+        true => cx.db.flush_key_by_key(&[database]).await?,
+        false => cx.db.flush().await?,
+    }
     cx.reply.ok();
     Ok(())
 }
 
 async fn flush_all(cx: &mut Context<'_>) -> Outcome {
     check_flush_option(cx)?;
-    cx.db.flush_all().await?;
+    let all = Vec::from_iter((0..cx.db.store().databases()).map(KeyspaceId));
+    match flushes_key_by_key(cx, &all) {
+        true => cx.db.flush_key_by_key(&all).await?,
+        false => cx.db.flush_all().await?,
+    }
     cx.reply.ok();
     Ok(())
 }

@@ -6,7 +6,9 @@ use async_trait::async_trait;
 use ferrokit_engine::Result;
 use ferrokit_module::Refusal;
 use ferrokit_protocol::Command;
+use ferrokit_redis::Store;
 
+use super::Kept;
 use crate::commands::Services;
 use crate::commands::builtin::info::{Shown, Text};
 use crate::commands::context::Context;
@@ -15,6 +17,15 @@ use crate::configuration::settings::Row;
 use crate::configuration::settings::change::Subsystem;
 use crate::configuration::settings::value::Problem;
 use crate::system::pool::Task;
+
+/// How a store has left a history that may have gone on elsewhere.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Parting {
+    /// A replica has taken over. Its primary may have had a few more writes.
+    Failover,
+    /// Other systems may have seen any number of writes that the store lacks.
+    StepBack,
+}
 
 /// A part of a server outside the core. The methods up to [`close`](Self::close) are called in their
 /// order here.
@@ -67,6 +78,22 @@ pub trait Feature: Send + Sync {
     /// Called up to ten times a second on a worker, once the engine is open.
     async fn upkeep(&self, server: &Services) {}
 
+    /// Each kind of state that it keeps beside the keys. `store` need not be served.
+    async fn kept(&self, store: &Store) -> Result<Vec<Kept>, Refusal> {
+        Ok(Vec::new())
+    }
+
+    /// What it keeps in the store that acts on other systems, such as `the region 'eu'`. A copy of
+    /// the store must not do that unasked.
+    async fn outside_roles(&self, server: &Services) -> Result<Vec<String>, Refusal> {
+        Ok(Vec::new())
+    }
+
+    /// The store of a primary has begun a history of its own. This can come twice.
+    async fn part(&self, server: &Services, parting: Parting) -> Result<(), Refusal> {
+        Ok(())
+    }
+
     /// CONFIG SET is about to store a value.
     fn check_change(&self, row: &Row, value: &[u8]) -> Result<(), Problem> {
         Ok(())
@@ -103,6 +130,11 @@ pub trait Feature: Send + Sync {
 
     /// Why it refuses writes now.
     fn write_stop(&self, services: &Services) -> Option<WriteStop> {
+        None
+    }
+
+    /// Why the server lacks data that clients expect, so that `/ready` must fail.
+    fn unreadiness(&self) -> Option<&'static str> {
         None
     }
 

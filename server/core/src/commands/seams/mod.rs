@@ -16,12 +16,14 @@ mod feature;
 mod replica_set;
 mod router;
 mod rules;
+mod state;
 
 pub use self::assembly::{Assembly, Program};
 pub use self::errand::{Carrier, Errand, Progress, Sender};
-pub use self::feature::Feature;
+pub use self::feature::{Feature, Parting};
 pub use self::replica_set::{READ_ONLY, ReplicaSet, RoleFlags};
 pub use self::router::{
     Acknowledgers, CROSS_SLOT, DOWN, Router, Routing, SessionRouter, SlotCost, UNROUTED,
 };
 pub use self::rules::{NewRules, Rules, RulesVersion, SessionRules};
+pub use self::state::{Copies, Kept};

@@ -58,6 +58,7 @@ const ROWS: &[Row] = &[
     ("primary_sync_in_progress", "master_sync_in_progress", Number, "Whether the replica receives a full copy"),
     ("primary_refused", "master_refused", Number, "Whether the replica keeps its data, because its primary has worse ones"),
     ("primary_starting", "master_starting", Number, "Whether a primary waits for its replicas, or catches up with one"),
+    ("detached", "detached", Number, "Whether the store is a copy that holds back its region and its sinks"),
     ("sync_objections_total", "sync_objections", Number, "Times that a replica has refused the data of this server"),
     ("redis_sync_refusals_total", "sync_redis_refusals", Number, "Times that Redis or Valkey was refused a full copy"),
     ("redis_backlog_bytes", "mem_redis_backlog", Number, "The commands that are kept in memory for Redis and Valkey"),

@@ -39,7 +39,8 @@ impl Observed for Reporter {
     fn unreadiness(&self) -> Pin<Box<dyn Future<Output = Option<String>> + '_>> {
         Box::pin(async {
             let info = InfoFields::read(&self.0, &["persistence", "replication"]).await;
-            readiness(&info).err().map(str::to_owned)
+            let of_features = || self.0.features.iter().find_map(|feature| feature.unreadiness());
+            readiness(&info).err().or_else(of_features).map(str::to_owned)
         })
     }
 }

@@ -6,6 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::moves::{SetOnDrop, fill};
 use super::*;
+use crate::federation::run;
+use crate::pipelines::await_error;
+use crate::pipelines::receiver::Receiver;
 use crate::support::{command, request};
 
 const LIBRARY: &str =
@@ -104,6 +107,70 @@ fn a_restore_drops_the_feeds() {
     await_whole(&members);
     assert_eq!(members[0].ask("CDC.LIST"), Value::Array(Vec::new()));
     assert_eq!(members.map(|it| it.ask("DBSIZE").integer()), [1, 0]);
+}
+
+#[test]
+fn feeds_go_on_in_another_layout_after_their_restored_entries() {
+    let work = Directory::new();
+    let receiver = Receiver::start();
+    let sink = receiver.declaration("");
+    let options = [STEADY, &["--pipeline-sinks", &sink]].concat();
+    let members = cluster::<2>(&options);
+    let [low, high] = &members;
+    low.order("CDC.CREATE f ONFULL REFUSE");
+    low.order("PIPELINE.CREATE p FROM f TO SINK hook PAUSED");
+    low.order("SET {b}k 1");
+    high.order("SET {a}k 1");
+    tool(&work, &format!("cluster-backup 127.0.0.1:{} backup", low.port())).unwrap();
+    assert_refused(restore(&work, low, "--from backup --replace --refuse-feeds"), "has feeds");
+    high.give("8192 12000", low);
+    await_whole(&members);
+    let told = restore(&work, low, "--from backup --replace").unwrap();
+    assert!(told.contains("send ATTACH"), "{told}");
+    await_whole(&members);
+    high.order("SET {a}k 2");
+    low.order("PIPELINE.RESUME p");
+    await_error(&mut low.client(), "DETACHED");
+    assert!(receiver.state().requests.is_empty());
+    high.order("ATTACH");
+    let history_of = |key: &str| {
+        let state = receiver.state();
+        let all = state.requests.iter().flat_map(|it| &it.messages).map(|it| &it["fields"]);
+        let own = all.filter(|fields| fields["key"] == key);
+        Vec::from_iter(own.map(|it| format!("{}{}", it["op"], it["after"]).replace('"', "")))
+    };
+    until("all has arrived", || {
+        history_of("{b}k") == ["c1", "r1"] && history_of("{a}k").contains(&"u2".to_owned())
+    });
+    assert_eq!(history_of("{a}k")[0], "c1");
+    until("the restored parts are gone", || low.ask("CDC.PARTS f").array().len() == 2);
+}
+
+#[test]
+fn the_feeds_of_a_single_server_and_its_tenants_go_on_in_a_cluster() {
+    let work = Directory::new();
+    std::fs::create_dir_all(work.path()).unwrap();
+    let single = ChildServer::start(&["--dir", &work.path(), "--engine", "lsm:./data"]);
+    let user = "ACL SETUSER shop on >pw namespace:shop ~* +@all -> OK";
+    let filling = "CDC.CREATE f -> OK\nSET {a}old 1 -> OK";
+    run(&mut single.client(), &format!("{filling}\nTENANT CREATE shop -> OK\n{user}"));
+    run(&mut single.client(), &format!("AUTH shop pw -> OK\n{filling}"));
+    run(&mut single.client(), "SAVE -> OK");
+    let options = [STEADY, &["--cluster-forwarding", "yes", "--cluster-secret", "secret"]].concat();
+    let members = cluster::<2>(&options);
+    restore(&work, &members[0], "--store lsm:./checkpoint").unwrap();
+    await_whole(&members);
+    members.iter().for_each(|member| run(&mut member.client(), user));
+    for login in ["PING -> PONG", "AUTH shop pw -> OK"] {
+        let mut client = members[0].client();
+        run(&mut client, &format!("{login}\nSET {{b}}new 1 -> OK"));
+        until("the parts have the old key and the new one", || {
+            let parts = client.ask("CDC.PARTS f");
+            let read = |part: &Value| client.ask(&format!("XRANGE {} - +", part.text()));
+            let entries = format!("{:?}", Vec::from_iter(parts.array().iter().map(read)));
+            entries.contains("{a}old") && entries.contains("{b}new")
+        });
+    }
 }
 
 #[test]

@@ -12,10 +12,12 @@ use std::fmt::{Display, Write};
 
 use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::{Categories, Flags, Outcome};
+use ferrokit_redis::Refusal;
 
 pub(crate) use self::holders::HOLDER_PREFIX;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
+use crate::commands::seams::Kept;
 use crate::statistics::counters::{Counter, WorkerStats};
 
 pub(super) fn declare(commands: &mut Commands) {
@@ -38,6 +40,8 @@ pub enum Shown {
     ByDefault,
     /// With `all` and `everything`.
     WithAll,
+    /// Never, because it takes too long for each scrape.
+    OnlyByName,
 }
 
 /// The sections in the order they are shown.
@@ -54,6 +58,7 @@ const SECTIONS: &[(&str, Shown)] = &[
     ("commandstats", Shown::WithAll),
     ("errorstats", Shown::ByDefault),
     ("latencystats", Shown::WithAll),
+    ("state", Shown::OnlyByName),
 ];
 
 /// These follow the sections of features.
@@ -68,7 +73,8 @@ fn is_asked(cx: &Context<'_>, section: &str, shown: Shown) -> bool {
     }
     cx.args.from(1).any(|asked| {
         let is = |name: &str| asked.eq_ignore_ascii_case(name.as_bytes());
-        is(section) || is("all") || is("everything") || by_default && is("default")
+        let is_among_all = shown != Shown::OnlyByName && (is("all") || is("everything"));
+        is(section) || is_among_all || by_default && is("default")
     })
 }
 
@@ -94,6 +100,7 @@ async fn info(cx: &mut Context<'_>) -> Outcome {
             "commandstats" => statistics::commands(cx, &mut out),
             "errorstats" => statistics::errors(cx, &mut out),
             "latencystats" => statistics::latencies(cx, &mut out),
+            "state" => Box::pin(state(cx, &mut out)).await?,
             "cluster" => {
                 out.section("Cluster");
                 out.field("cluster_enabled", u8::from(cx.services.router.is_some()));
@@ -110,6 +117,18 @@ async fn info(cx: &mut Context<'_>) -> Outcome {
     }
     process::named_modules(cx, &mut out);
     cx.reply.verbatim(&out.0);
+    Ok(())
+}
+
+async fn state(cx: &Context<'_>, out: &mut Text) -> Outcome {
+    if cx.services.persistence.is_loading() {
+        return Err(Refusal::LOADING);
+    }
+    out.section("State");
+    for kept in Kept::list(&cx.services.features, cx.services.store()).await? {
+        let (name, value) = kept.to_field();
+        out.field(&name, value);
+    }
     Ok(())
 }
 

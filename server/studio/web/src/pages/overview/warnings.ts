@@ -134,6 +134,13 @@ function* ofCopies(info: Figures): Generator<Warning> {
 }
 
 function* ofRegions(info: Figures): Generator<Warning> {
+  if (info.number("detached") === 1) {
+    yield {
+      tone: "warn",
+      title: "This store is a copy.",
+      detail: "It joins no region and feeds no sink. Once its original is stopped, send ATTACH.",
+    };
+  }
   if (info.number("region_shadows_full") === 1) {
     yield {
       tone: "bad",

@@ -1,7 +1,5 @@
 //! The metadata that grows while a region is away has a budget of its own.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests")]
-
 use crate::long_commands::expect_error;
 use crate::support::*;
 

@@ -1,0 +1,157 @@
+//! A backup, a clone or a former replica does not act as its original: docs/copies.md.
+
+use std::collections::BTreeMap;
+
+use super::{messages, mirror, mirrored, with_sink};
+use crate::federation::run;
+use crate::pipelines::receiver::Receiver;
+use crate::pipelines::{add, await_error, await_property, expect_error, order};
+use crate::regions::{self, await_exchange};
+use crate::site::Site;
+use crate::support::{Value, command, until};
+
+#[test]
+fn a_backup_feeds_no_sink_until_it_is_attached_and_then_brings_it_back() {
+    let receiver = Receiver::start();
+    let mut original = Site::new(&with_sink(&receiver));
+    mirror(&original);
+    order(&mut original.client(), "SET k1 v");
+    let checkpoint = original.save();
+    run(&mut original.client(), "DEL k1 -> 1\nSET k2 v -> OK");
+    until("the sink has all", || mirrored(&receiver) == ["k2"]);
+    original.restart();
+    assert!(!original.is_detached());
+    original.process = None;
+
+    let mut copy = Site::restored(&checkpoint, &with_sink(&receiver));
+    order(&mut copy.client(), "SET k3 v");
+    copy.restart();
+    assert!(copy.is_detached());
+    await_error(&mut copy.client(), "DETACHED");
+    assert_eq!(mirrored(&receiver), ["k2"]);
+    order(&mut copy.client(), "ATTACH");
+    until("the sink has the copy's keys", || mirrored(&receiver) == ["k1", "k3"]);
+    copy.restart();
+    assert!(!copy.is_detached());
+}
+
+#[test]
+fn a_copy_is_detached_only_if_it_has_a_role_and_looks_for_that() {
+    let receiver = Receiver::start();
+    let original = Site::new(&with_sink(&receiver));
+    assert!(!Site::restored(&original.save(), "").is_detached());
+    mirror(&original);
+    assert!(!Site::restored(&original.save(), "--detect-copies no").is_detached());
+
+    let url = format!("hybridlog:{}", original.save());
+    let of_file = Site::prepared("", |directory| {
+        let file = format!("{directory}/dump.rdb");
+        let exported = command(&["export", &file, "--engine", &url]).output().unwrap();
+        assert!(exported.status.success(), "{exported:?}");
+    });
+    assert!(of_file.is_detached());
+}
+
+#[test]
+fn the_feeds_of_tenants_start_over_in_a_copy() {
+    let original = Site::new("");
+    let login = "ACL SETUSER shop on >pw namespace:shop ~* +@all -> OK\nAUTH shop pw -> OK";
+    let mut shop = original.client();
+    run(
+        &mut shop,
+        &format!("TENANT CREATE shop -> OK\n{login}\nCDC.CREATE feed -> OK\nSET k v -> OK"),
+    );
+    let copy = Site::restored(&original.save(), "");
+    let mut shop = copy.client();
+    run(&mut shop, login);
+    let op_of = |entry: &Value| entry.array()[1].array()[1].text().to_owned();
+    until("it lists its keys", || {
+        let ops = String::from_iter(shop.ask("XRANGE feed - +").array().iter().map(op_of));
+        ops.replace('m', "") == "ctr"
+    });
+}
+
+#[test]
+fn two_copies_agree_on_the_ids_of_their_common_entries_only() {
+    let receiver = Receiver::start();
+    let original = Site::new(&with_sink(&receiver));
+    order(&mut original.client(), "PIPELINE.CREATE p FROM in TO SINK hook PAUSED");
+    add(&mut original.client(), "in", [1]);
+    let copy = Site::restored(&original.save(), &with_sink(&receiver));
+    let stranger = Site::new(&with_sink(&receiver));
+    order(&mut stranger.client(), "PIPELINE.CREATE p FROM in TO SINK hook PAUSED");
+    add(&mut stranger.client(), "in", [1]);
+    for site in [&original, &copy, &stranger] {
+        let client = &mut site.client();
+        add(client, "in", [2]);
+        run(client, "ATTACH -> OK\nPIPELINE.RESUME p -> OK");
+        await_property(client, "delivered", "2");
+        order(client, "PIPELINE.REWIND p 0");
+        await_property(client, "delivered", "4");
+    }
+    let by_id = BTreeMap::from_iter(messages(&receiver));
+    let count = |number: &str| by_id.values().filter(|fields| fields["n"] == number).count();
+    assert_eq!([count("1"), count("2")], [2, 3]);
+}
+
+#[test]
+fn a_replica_that_leaves_a_living_primary_is_detached_until_that_follows_it() {
+    let receiver = Receiver::start();
+    let [first, second] = [(); 2].map(|()| Site::new(&with_sink(&receiver)));
+    mirror(&first);
+    second.follow(&first);
+    second.promote();
+    assert!(second.is_detached());
+    order(&mut first.client(), "SET k1 v");
+    order(&mut second.client(), "SET k2 v");
+    await_error(&mut second.client(), "DETACHED");
+    until("the sink has the primary's key", || mirrored(&receiver) == ["k1"]);
+    first.follow(&second);
+    until("the sink has the new primary's key", || mirrored(&receiver) == ["k2"]);
+}
+
+#[test]
+fn a_failover_neither_begins_a_detachment_nor_ends_one() {
+    let receiver = Receiver::start();
+    let original = Site::new(&with_sink(&receiver));
+    mirror(&original);
+    let copy = Site::restored(&original.save(), &with_sink(&receiver));
+    for (mut primary, is_detached) in [(original, false), (copy, true)] {
+        let replica = Site::new(&with_sink(&receiver));
+        replica.follow(&primary);
+        primary.process = None;
+        replica.promote();
+        assert_eq!(replica.is_detached(), is_detached);
+    }
+}
+
+#[test]
+fn a_replica_that_starts_without_its_primary_is_detached() {
+    let receiver = Receiver::start();
+    let [primary, mut replica] = [(); 2].map(|()| Site::new(&with_sink(&receiver)));
+    mirror(&primary);
+    replica.follow(&primary);
+    replica.restart();
+    assert!(replica.is_detached());
+}
+
+#[test]
+fn a_backup_of_a_region_reaches_no_other_until_it_is_attached() {
+    let mut eu = Site::new("--region eu");
+    let us = Site::new("--region us");
+    assert_eq!(regions::add(&mut eu.client(), us.port(), "").text(), "OK");
+    order(&mut eu.client(), "SET order 1");
+    await_exchange(&mut eu.client(), &mut us.client());
+    let copy = Site::restored(&eu.save(), "");
+    eu.process = None;
+    assert!(copy.is_detached());
+    order(&mut copy.client(), "DEL order");
+    until("it says why", || format!("{:?}", copy.client().ask("REGION LIST")).contains("DETACHED"));
+    expect_error(regions::add(&mut us.client(), copy.port(), ""), "DETACHED");
+    run(&mut us.client(), "GET order -> 1\nSET later 2 -> OK");
+    order(&mut copy.client(), "ATTACH");
+    await_exchange(&mut copy.client(), &mut us.client());
+    for site in [&copy, &us] {
+        run(&mut site.client(), "MGET order later -> [null 2]");
+    }
+}

@@ -1,0 +1,44 @@
+//! The commands on a prefix with a home run in that region.
+
+use super::{await_exchange, pair};
+use crate::federation::{configure, run};
+
+#[test]
+fn a_lock_and_a_counter_are_exclusive_and_survive_their_home() {
+    let ([home, _other], [mut eu, mut us]) = pair(&[]);
+    let upstream = format!("eu=redis://127.0.0.1:{}", home.server.port());
+    for client in [&mut eu, &mut us] {
+        assert_eq!(configure(client, "federation-upstreams", &upstream), "OK");
+        assert_eq!(configure(client, "region-homes", "jobs:=eu jobs:of-us:=eu"), "OK");
+    }
+    run(&mut eu, "REGION PAUSE us -> OK\nSET jobs:lock eu NX -> OK\nINCR jobs:id -> 1");
+    run(
+        &mut us,
+        "SET jobs:lock us NX -> null
+        EVAL return(redis.call('INCR',KEYS[1])) 1 jobs:id -> 2
+        SET other 1 -> OK
+        MGET other jobs:id -> CROSSSERVER...
+        DBSIZE -> 1",
+    );
+    run(&mut eu, "REGION RESUME us -> OK");
+    await_exchange(&mut eu, &mut us);
+    run(&mut us, "KEYS jobs:i* -> [jobs:id]");
+    drop(home);
+    run(&mut us, "GET jobs:id -> UPSTREAM...");
+    assert_eq!(configure(&mut us, "region-homes", "jobs:=us"), "OK");
+    run(&mut us, "INCR jobs:id -> 3");
+}
+
+#[test]
+fn a_home_needs_an_upstream_and_a_shared_prefix() {
+    let (_servers, [_, mut us]) = pair(&[("region-prefixes", "s:")]);
+    for (homes, why) in [
+        ("s:=eu", "lacks the home 'eu'"),
+        ("other:=us", "does not share"),
+        ("s:*=us", "without a final *"),
+        ("s:", "PREFIX=REGION"),
+    ] {
+        let reply = configure(&mut us, "region-homes", homes);
+        assert!(reply.contains(why), "{reply}");
+    }
+}

@@ -1,0 +1,213 @@
+//! Whether a store may act on other systems: as a region, or by feeding a sink.
+//!
+//! Only one of all copies of some data may do that. A store that finds itself to be another one is
+//! *detached*, until ATTACH says that it is the original now. That lies among the replicated data, so
+//! a failover does not end it.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use ferrokit_engine::Durability;
+use ferrokit_module::Outcome;
+use ferrokit_redis::replica::LineageRecord;
+use ferrokit_redis::{Refusal, Result, Store};
+use ferrokit_server_core::commands::Services;
+use ferrokit_server_core::commands::seams::Parting;
+use ferrokit_server_core::configuration::settings::primary::Primary;
+use ferrokit_server_core::system::lock;
+
+use super::Replication;
+use super::records::default_if_damaged;
+use crate::parameters::ReplicationSettings;
+
+const DETACHED: Refusal = Refusal::text(
+    "DETACHED this store is a copy, and does not act as its original: once that is stopped, send \
+     ATTACH",
+);
+
+/// Why a store is detached. It is stored as this byte.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Detachment {
+    /// A backup or a clone. Its consumers have been told of that.
+    Copy = 1,
+    /// A replica that has left a primary which may still lead.
+    Replica = 2,
+}
+
+/// How a store has become a primary.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Accession {
+    /// It was one before the start.
+    Restart,
+    /// It has taken over from its primary.
+    Failover,
+    /// Nothing shows that its primary is gone.
+    Departure,
+}
+
+#[derive(Default)]
+pub(super) struct Attachment {
+    is_detached: AtomicBool,
+    /// The server that has gone on leading when this one left it.
+    original: Mutex<Option<Primary>>,
+}
+
+impl Replication {
+    /// Whether this primary must not act on other systems.
+    pub fn is_detached(&self) -> bool {
+        self.attachment.is_detached.load(Ordering::SeqCst)
+    }
+
+    pub fn check_attached(&self) -> Outcome {
+        if self.is_detached() { Err(DETACHED) } else { Ok(()) }
+    }
+
+    /// Decides on a store that has just become a primary, and has not acted yet.
+    pub(crate) async fn review_attachment(&self, server: &Services, accession: Accession) {
+        // A server must start on a full or damaged device too.
+        if let Err(refusal) = Box::pin(self.try_review(server, accession)).await {
+            tracing::warn!(%refusal, "the origin of the store is not recorded");
+        }
+    }
+
+    async fn try_review(&self, server: &Services, accession: Accession) -> Outcome {
+        let store = server.store();
+        self.set_detached(load(store).await?.is_some());
+        if self.is_copy(store).await? {
+            self.note_copy(server).await?;
+        } else if accession != Accession::Restart {
+            if accession == Accession::Departure {
+                self.detach(server, Detachment::Replica).await?;
+            }
+            part(server, Parting::Failover).await?;
+        }
+        if self.is_detached() && outside_roles(server).await?.is_empty() {
+            self.attach(server).await?;
+        }
+        Ok(self.claim_directory(store).await?)
+    }
+
+    /// The data of this primary have come from another store, which may have gone on.
+    pub async fn note_copy(&self, server: &Services) -> Outcome {
+        self.detach(server, Detachment::Copy).await?;
+        part(server, Parting::StepBack).await
+    }
+
+    async fn detach(&self, server: &Services, detachment: Detachment) -> Outcome {
+        let roles = outside_roles(server).await?;
+        if roles.is_empty() {
+            return Ok(());
+        }
+        self.set_detached(true);
+        let held_back = roles.join(", ");
+        tracing::warn!(held_back, "this store is a copy: ATTACH lets it act as its original");
+        save(server.store(), Some(detachment)).await
+    }
+
+    /// Lets this primary act as the original.
+    pub async fn attach(&self, server: &Services) -> Outcome {
+        if !self.is_detached() {
+            return Ok(());
+        }
+        if load(server.store()).await? == Some(Detachment::Replica) {
+            part(server, Parting::StepBack).await?;
+        }
+        self.end_detachment(server.store()).await
+    }
+
+    async fn end_detachment(&self, store: &Store) -> Outcome {
+        save(store, None).await?;
+        self.claim_directory(store).await?;
+        self.forget_attachment();
+        tracing::info!("this store is attached, and acts as the original");
+        Ok(())
+    }
+
+    /// Remembers the server that this one has left.
+    pub(crate) fn note_original(&self, original: Primary) {
+        *lock(&self.attachment.original) = Some(original);
+    }
+
+    /// An original that follows this server has given up its place. Unless it `resumes`, it had
+    /// writes of its own.
+    pub(crate) async fn note_follower(
+        &self,
+        server: &Services,
+        follower: &Primary,
+        resumes: bool,
+    ) -> Outcome {
+        let is_original = lock(&self.attachment.original).as_ref() == Some(follower);
+        let store = server.store();
+        if !is_original || load(store).await? != Some(Detachment::Replica) {
+            return Ok(());
+        }
+        if resumes { self.end_detachment(store).await } else { self.attach(server).await }
+    }
+
+    /// A replica acts on nothing, and gets the record of its primary.
+    pub(crate) fn forget_attachment(&self) {
+        *lock(&self.attachment.original) = None;
+        self.set_detached(false);
+    }
+
+    /// Records that the data belong in this directory.
+    pub(crate) async fn claim_directory(&self, store: &Store) -> ferrokit_engine::Result<()> {
+        let own = self.own_directory(store);
+        if default_if_damaged(store.last_directory().await)?.unwrap_or(0) == own {
+            return Ok(());
+        }
+        store.set_last_directory(own).await
+    }
+
+    async fn is_copy(&self, store: &Store) -> Result<bool> {
+        let last = default_if_damaged(store.last_directory().await)?;
+        let has_moved = last.is_some_and(|last| last != self.own_directory(store));
+        Ok(has_moved && self.settings.replication().detect_copies.get())
+    }
+
+    /// An engine in memory may read a checkpoint, but has no directory of its own.
+    fn own_directory(&self, store: &Store) -> u64 {
+        let has_files = store.own_engine().capabilities().strongest_durability > Durability::Memory;
+        if has_files { self.contact().directory } else { 0 }
+    }
+
+    fn set_detached(&self, is_detached: bool) {
+        self.attachment.is_detached.store(is_detached, Ordering::SeqCst);
+    }
+}
+
+/// What the features keep in the store that acts on other systems.
+pub(crate) async fn outside_roles(server: &Services) -> Result<Vec<String>> {
+    let mut roles = Vec::new();
+    for feature in server.features.iter() {
+        roles.extend(feature.outside_roles(server).await?);
+    }
+    Ok(roles)
+}
+
+/// Whether the store is detached by its record, also on a replica.
+pub(crate) async fn is_recorded_as_detached(store: &Store) -> Result<bool> {
+    Ok(load(store).await?.is_some())
+}
+
+async fn part(server: &Services, parting: Parting) -> Outcome {
+    for feature in server.features.iter() {
+        feature.part(server, parting).await?;
+    }
+    Ok(())
+}
+
+async fn load(store: &Store) -> Result<Option<Detachment>> {
+    let stored = default_if_damaged(store.lineage_record(LineageRecord::Detachment).await)?;
+    Ok(match stored.unwrap_or_default().first() {
+        None => None,
+        Some(byte) if *byte == Detachment::Replica as u8 => Some(Detachment::Replica),
+        Some(_) => Some(Detachment::Copy),
+    })
+}
+
+async fn save(store: &Store, detachment: Option<Detachment>) -> Outcome {
+    let value = Vec::from_iter(detachment.map(|it| it as u8));
+    let ticket = store.set_lineage_records(&[(LineageRecord::Detachment, &value)]).await?;
+    Ok(store.committed(ticket).await?)
+}

@@ -1,0 +1,66 @@
+//! [`Kind`]: what a server has beside its keys and libraries. Only the names are compared.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ferrokit_engine::Result;
+
+use super::pair::{Difference, Pair};
+
+pub(super) struct Kind {
+    pub(super) name: &'static str,
+    listing: &'static [&'static [u8]],
+    /// It has keys of its own, so even Redis must not lack it.
+    has_keys: bool,
+}
+
+pub(super) const TENANT: Kind =
+    Kind { name: "tenant", listing: &[b"TENANT", b"LIST"], has_keys: true };
+pub(super) const PIPELINE: Kind =
+    Kind { name: "pipeline", listing: &[b"PIPELINE.LIST"], has_keys: false };
+/// Each database has its own of these two.
+pub(super) const FEED: Kind = Kind { name: "feed", listing: &[b"CDC.LIST"], has_keys: false };
+pub(super) const INDEX: Kind = Kind { name: "index", listing: &[b"FT._LIST"], has_keys: false };
+
+/// The outcome of one look.
+#[derive(Default)]
+pub(super) struct Listed {
+    pub(super) differing: BTreeMap<Vec<u8>, Difference>,
+    /// What has not been compared.
+    pub(super) omission: Option<String>,
+}
+
+impl Pair<'_> {
+    pub(super) fn compare_names(&mut self, kind: &Kind) -> Result<Listed> {
+        let name = kind.name;
+        let [first, second] = &mut self.peers;
+        let (Some(one), Some(other)) = (first.names(kind.listing)?, second.names(kind.listing)?)
+        else {
+            let omission = Some(format!("any {name}, which this user may not list"));
+            return Ok(Listed { omission, ..Listed::default() });
+        };
+        let counts = kind.has_keys || !(first.is_redis || second.is_redis);
+        if !counts {
+            let lacking = Vec::from_iter(one.symmetric_difference(&other));
+            let omission =
+                shown(&lacking).map(|it| format!("the {name} {it}, which only one server has"));
+            return Ok(Listed { omission, ..Listed::default() });
+        }
+        let missing = |names: &BTreeSet<Vec<u8>>, others, side| {
+            Vec::from_iter(names.difference(others).map(|it| (it.clone(), self.missing_on(side))))
+        };
+        let differing = [missing(&one, &other, 1), missing(&other, &one, 0)].concat();
+        let common = Vec::from_iter(one.intersection(&other).filter(|_| kind.has_keys));
+        let advice = "compare with one of its users in each ADDRESS";
+        let omission = shown(&common).map(|it| format!("the keys of the {name} {it}; {advice}"));
+        Ok(Listed { differing: differing.into_iter().collect(), omission })
+    }
+}
+
+/// The first name, and how many follow.
+fn shown(names: &[&Vec<u8>]) -> Option<String> {
+    let first = names.first()?.escape_ascii();
+    Some(match names.len() - 1 {
+        0 => format!("\"{first}\""),
+        more => format!("\"{first}\" and {more} more"),
+    })
+}
