@@ -1,11 +1,12 @@
 //! [`StoredUsers`]: keeps the users of tenants in their definitions, so that each copy has them.
 //!
 //! A change of the definitions reaches the server's users, and on a primary also the reverse. A user
-//! that only a file declares is not stored: it must be gone once its line is.
+//! that a file declares is not stored anew: it must be gone once its line is.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
+use ferrokit_engine::PartitionId;
 use ferrokit_protocol::shown;
 use ferrokit_redis::Result;
 use ferrokit_server_core::access::users::{Change, DEFAULT_USER};
@@ -27,6 +28,8 @@ pub(crate) struct StoredUsers {
 struct State {
     /// The stored users of each tenant at the last look.
     known: BTreeMap<Arc<str>, Rules>,
+    /// A tenant that is dropped and created again has another one.
+    partitions: BTreeMap<Arc<str>, PartitionId>,
     /// Those that this server cannot take. They stay stored for others.
     refused: BTreeSet<Vec<u8>>,
 }
@@ -35,7 +38,7 @@ impl StoredUsers {
     /// At a start, a declared user wins over the stored one.
     pub(crate) fn load(&self, server: &Services) {
         let mut state = lock(&self.state);
-        state.known = stored_in(server);
+        (state.known, state.partitions) = stored_in(server);
         for (name, rules) in state.known.clone().into_values().flatten() {
             let declared = server.access.users.get(&name);
             if declared.is_none_or(|it| it.permissions().tenant().is_none()) {
@@ -47,10 +50,12 @@ impl StoredUsers {
     /// Gives the server the changes that have come from its primary, or with a move or a restore.
     pub(crate) fn follow(&self, server: &Services) {
         let mut state = lock(&self.state);
-        let present = stored_in(server);
+        let (present, partitions) = stored_in(server);
         let earlier = std::mem::replace(&mut state.known, present.clone());
+        let earlier_partitions = std::mem::replace(&mut state.partitions, partitions.clone());
+        let is_same = |tenant: &Arc<str>| earlier_partitions.get(tenant) == partitions.get(tenant);
         for (tenant, users) in &earlier {
-            let left = present.get(tenant);
+            let left = present.get(tenant).filter(|_| is_same(tenant));
             // The users of a dropped tenant stay with the primary, for a new one of that name.
             if left.is_none() && !server.store().is_replica() {
                 continue;
@@ -60,7 +65,7 @@ impl StoredUsers {
             }
         }
         for (tenant, users) in &present {
-            let former = earlier.get(tenant);
+            let former = earlier.get(tenant).filter(|_| is_same(tenant));
             for (name, rules) in users {
                 if former.and_then(|it| it.get(name)) != Some(rules) {
                     state.adopt(server, name, rules);
@@ -141,9 +146,11 @@ impl State {
     }
 }
 
-fn stored_in(server: &Services) -> BTreeMap<Arc<str>, Rules> {
-    let tenants = server.tenants.all().into_iter();
-    tenants.map(|it| (Arc::clone(&it.name), it.definition().users.clone())).collect()
+fn stored_in(server: &Services) -> (BTreeMap<Arc<str>, Rules>, BTreeMap<Arc<str>, PartitionId>) {
+    let tenants = server.tenants.all();
+    let users = tenants.iter().map(|it| (Arc::clone(&it.name), it.definition().users.clone()));
+    let partitions = tenants.iter().map(|it| (Arc::clone(&it.name), it.partition));
+    (users.collect(), partitions.collect())
 }
 
 fn enforce(server: &Services, change: &Change) {

@@ -52,7 +52,7 @@ impl AccessControl {
     pub fn new(host: &Host, settings: &Arc<Settings>, catalog: Catalog) -> Result<Self> {
         let users = Users::new(Arc::clone(settings), catalog);
         let declared = host.wait(declarations::configured(host.fs.as_ref(), settings));
-        declared.and_then(|declared| users.replace_all(&declared)).map_err(refused)?;
+        declared.and_then(|declared| users.replace_all(&declared, &|_| false)).map_err(refused)?;
         Ok(Self {
             users,
             denials: DenialLog::default(),

@@ -14,7 +14,7 @@ pub struct User {
     pub name: Box<[u8]>,
     permissions: Mutex<Arc<Permissions>>,
     version: AtomicU64,
-    /// Its rules are just those of a line in a file.
+    /// A file has a line for it.
     is_declared: AtomicBool,
 }
 
@@ -29,8 +29,8 @@ impl User {
         self.is_declared.load(Ordering::SeqCst)
     }
 
-    pub(super) fn set_declared(&self, is_declared: bool) {
-        self.is_declared.store(is_declared, Ordering::SeqCst);
+    pub(super) fn note_declared(&self) {
+        self.is_declared.store(true, Ordering::SeqCst);
     }
 
     pub fn permissions(&self) -> Arc<Permissions> {

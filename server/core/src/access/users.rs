@@ -45,6 +45,9 @@ impl Change {
     }
 }
 
+/// Whether the store keeps a user. A line in a file would bring it back after its removal.
+pub(crate) type IsStored<'a> = &'a dyn Fn(&User) -> bool;
+
 /// The users with the rule `noname`. A password that several have belongs to none.
 type ByPassword = HashMap<PasswordHash, Option<Arc<User>>>;
 
@@ -156,7 +159,6 @@ impl Users {
         self.note_change();
         if let Some(user) = by_name.get(name) {
             let permissions = convert(Permissions::clone(&user.permissions()))?;
-            user.set_declared(false);
             return Ok(change(user, permissions));
         }
         let user = User::new(name, convert(Permissions::new(self.defaults()))?);
@@ -185,12 +187,16 @@ impl Users {
         Change::Removed(user)
     }
 
-    /// Replaces all users by the declared ones, or changes nothing. As in Redis, the default user
+    /// Replaces all users but the stored ones by the declared ones, or changes nothing. As in Redis, the default user
     /// is changed, and each other one is removed and created again.
     ///
     /// # Errors
     /// The faulty lines, without passwords.
-    pub(crate) fn replace_all(&self, lines: &[UserLine]) -> Result<Vec<Change>, String> {
+    pub(crate) fn replace_all(
+        &self,
+        lines: &[UserLine],
+        is_stored: IsStored<'_>,
+    ) -> Result<Vec<Change>, String> {
         let mut declared = self.read(lines)?;
         let of_default = declared.remove(DEFAULT_USER);
         if of_default.is_some() && !self.settings.requirepass.is_empty() {
@@ -201,11 +207,14 @@ impl Users {
         self.note_change();
         let mut earlier = std::mem::take(&mut *by_name);
         by_name.extend(earlier.remove_entry(DEFAULT_USER));
-        let mut changes: Vec<Change> = earlier.into_values().map(|it| self.revoke(it)).collect();
+        let is_kept = |user: &Arc<User>| is_stored(user) && !declared.contains_key(&*user.name);
+        let (kept, gone): (Vec<_>, Vec<_>) = earlier.into_values().partition(is_kept);
+        by_name.extend(kept.into_iter().map(|user| (user.name.clone(), user)));
+        let mut changes: Vec<Change> = gone.into_iter().map(|it| self.revoke(it)).collect();
         changes.push(change(&self.default_user, of_default));
         for (name, permissions) in declared {
             let user = User::new(name, permissions);
-            user.set_declared(true);
+            user.note_declared();
             by_name.insert(name.into(), Arc::clone(&user));
             changes.push(Change::Changed(user));
         }
@@ -239,20 +248,28 @@ impl Users {
         lock(&self.by_name).values().map(line).collect()
     }
 
+    /// The same for a file, which from then on declares these users.
+    fn declare(&self, is_stored: IsStored<'_>) -> Vec<UserLine> {
+        let mut users = self.all();
+        users.retain(|user| !is_stored(user));
+        users.iter().for_each(|user| user.note_declared());
+        users.iter().map(|user| UserLine::new(&user.name, user.permissions().words())).collect()
+    }
+
     /// The same for the ACL file. It lacks a default user that is as open as an undeclared one,
     /// because that line would override a later `requirepass`.
-    pub(crate) fn lines_of_file(&self) -> Vec<UserLine> {
+    pub(crate) fn lines_of_file(&self, is_stored: IsStored<'_>) -> Vec<UserLine> {
         match self.settings.requirepass.is_empty() {
-            true => self.lines_of_configuration(),
-            false => self.lines(),
+            true => self.lines_of_configuration(is_stored),
+            false => self.declare(is_stored),
         }
     }
 
     /// The same for a configuration file. It lacks the default user while `requirepass` says all
     /// about it, because that line would override a later `requirepass`.
-    pub(crate) fn lines_of_configuration(&self) -> Vec<UserLine> {
+    pub(crate) fn lines_of_configuration(&self, is_stored: IsStored<'_>) -> Vec<UserLine> {
         let implied = self.undeclared_default_user().words();
-        let mut lines = self.lines();
+        let mut lines = self.declare(is_stored);
         lines.retain(|line| line.name != DEFAULT_USER || line.rules != implied);
         lines
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ferrokit_engine::Durability;
 use ferrokit_module::{Access, Categories, Flags, KeyPlace, Keys};
 use ferrokit_protocol::{Command, shown};
 use ferrokit_redis::Refusal;
@@ -14,7 +15,8 @@ use super::session::Session;
 use crate::access::denials::{Denial, Reason, Setting};
 use crate::access::permissions::Permissions;
 use crate::access::selector::{KeyUse, Selector, Topic};
-use crate::access::users::Change;
+use crate::access::user::User;
+use crate::access::users::{Change, DEFAULT_USER};
 use crate::clients::client::Client;
 use crate::clients::line::LastCommand;
 
@@ -24,6 +26,18 @@ pub(super) struct Lack {
     reason: Reason,
     /// The argument that is the key, the channel or the database; 0 if none is.
     index: usize,
+}
+
+/// Whether a tenant's record has a user, or is about to, and no file needs to.
+pub(super) fn is_stored(server: &Services, user: &User) -> bool {
+    let permissions = user.permissions();
+    let tenant = permissions.tenant().and_then(|it| server.tenants.get(it.as_bytes()).ok());
+    let Some(tenant) = tenant.filter(|_| !user.is_declared() && *user.name != *DEFAULT_USER) else {
+        return false;
+    };
+    let store = server.store();
+    store.engine().capabilities().strongest_durability > Durability::Memory
+        && (!store.is_replica() || tenant.definition().users.contains_key(&*user.name))
 }
 
 /// The clients whose user or subscription a change takes away.

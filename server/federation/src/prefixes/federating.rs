@@ -17,7 +17,7 @@ use ferrokit_server_core::commands::{admission, invocation, permission};
 use ferrokit_server_core::system::lock;
 
 use super::placement::{Place, check_forwarding};
-use super::{SessionRules, keys, searching};
+use super::{Rules, SessionRules, keys, searching};
 use crate::upstream::errand::{Errand, Kind};
 use crate::upstream::{Progress, Upstream};
 
@@ -54,6 +54,7 @@ pub(super) fn try_forward(cx: &mut Context<'_>, own: &SessionRules) -> Result<bo
         let text = format!("CROSSSERVER A script or transaction on this server cannot use {place}");
         return Err(Refusal::Text(text.into()));
     }
+    check_home(services, rules, upstream)?;
     check_forwarding(rules, upstream, cx.session, entry, args)?;
     let part = add(services, Requests::default(), entry, args);
     let may_block = may_block(entry, args);
@@ -116,6 +117,15 @@ fn place_of_watches<'u>(session: &Session, watched: Option<&'u Arc<Upstream>>) -
     }
 }
 
+/// The writes of a detached copy must not reach another region.
+fn check_home(services: &Services, rules: &Rules, upstream: &Arc<Upstream>) -> Outcome {
+    let is_home = || rules.homes.iter().any(|(_, home)| home.as_ref() == Some(upstream));
+    match services.replica_set.as_ref().map(|it| it.check_attached()) {
+        Some(Err(refusal)) if is_home() => Err(refusal),
+        _ => Ok(()),
+    }
+}
+
 fn check_wait(own: &SessionRules, entry: &CommandEntry) -> Outcome {
     let has_written =
         || lock(&own.state).forwarder.as_ref().is_some_and(|it| it.has_written_upstream);
@@ -149,6 +159,7 @@ fn try_forward_queue(cx: &mut Context<'_>, own: &SessionRules) -> Result<bool> {
         place = place.and(Place::of(rules, entry, args)?)?;
     }
     let Place::Upstream(upstream) = place else { return Ok(false) };
+    check_home(services, rules, upstream)?;
     let upstream = Arc::clone(upstream);
     let mut part = Requests::default();
     for request in requests(services, queue) {

@@ -42,6 +42,22 @@ impl PipelineAccess<'_> {
         Ok(())
     }
 
+    /// Whole values show more than the changes in the feed do.
+    pub(crate) fn check_captured(&self, prefixes: &[Vec<u8>]) -> Result<()> {
+        let database = i64::from(self.definition.database.0);
+        let allows = |selector: &Selector| {
+            let has_keys = match prefixes {
+                [] => selector.allows_every_key(KeyUse::READ),
+                _ => prefixes.iter().all(|it| selector.allows_prefix(it, KeyUse::READ)),
+            };
+            has_keys && selector.databases().is_none_or(|allowed| allowed.contains(&database))
+        };
+        if self.permissions.selectors().iter().any(allows) {
+            return Ok(());
+        }
+        Err(lack("to read all keys of the feed, for WHOLE"))
+    }
+
     fn check(&self, command: &str, key: Option<(&[u8], KeyUse)>) -> Result<()> {
         let entry = self.services.registry.by_full_name(command.as_bytes());
         let database = i64::from(self.definition.database.0);

@@ -9,6 +9,7 @@ use ferrokit_redis::{Db, RefusalKind, Result};
 use ferrokit_server_core::commands::Services;
 use ferrokit_slots::slot_of;
 
+use super::access::PipelineAccess;
 use super::definition::{Definition, Target};
 use super::mistake;
 
@@ -44,21 +45,24 @@ pub(crate) async fn repeat_renamed(
     Ok(())
 }
 
-/// In a cluster, a key that has moved to another shard would seem deleted.
+/// Refuses `WHOLE` where it cannot work, or would show its user too much.
 pub(crate) fn check_whole(
     services: &Services,
     feeds: &[Feed],
     definition: &Definition,
 ) -> Result<()> {
     if !definition.sends_whole_values {
-        Ok(())
-    } else if services.router.is_some() {
-        Err(mistake("WHOLE does not work in a cluster"))
-    } else if read_by(feeds, definition).next().is_none() {
-        Err(mistake("WHOLE needs a feed as the source"))
-    } else {
-        Ok(())
+        return Ok(());
     }
+    // A key that has moved to another shard would seem deleted.
+    if services.router.is_some() {
+        return Err(mistake("WHOLE does not work in a cluster"));
+    }
+    let feed = read_by(feeds, definition).next();
+    let feed = feed.ok_or_else(|| mistake("WHOLE needs a feed as the source"))?;
+    let user = services.access.users.get(&definition.user);
+    let permissions = &user.ok_or_else(|| mistake("the user does not exist"))?.permissions();
+    PipelineAccess { services, permissions, definition }.check_captured(&feed.options.prefixes)
 }
 
 /// A receipt needs rising ids, and the entries of a shared stream arrive in any order.

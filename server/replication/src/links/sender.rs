@@ -9,6 +9,7 @@ use ferrokit_engine::deltas::{decode_batch, encode_batch};
 use ferrokit_engine::{ChangePosition, Changes, DeltaBatch, DeltaFeed};
 use ferrokit_server_core::clients::client::{Client, ClientFlags, Ending};
 use ferrokit_server_core::commands::session::Arrival;
+use ferrokit_server_core::configuration::settings::primary::Primary;
 use ferrokit_server_core::network::transport::Transport;
 use ferrokit_server_core::system::pool::Task;
 use tokio::io::{AsyncReadExt, ReadHalf};
@@ -98,7 +99,9 @@ async fn serve(
     let exchange = async {
         let request = greet(&mut inlet, &mut outlet, stream, dataset).await?;
         let resumes = request.position.is_some();
-        replication.note_follower(services, &replica.address(), resumes).await?;
+        // The original is known by the address of a socket, and may announce another one.
+        let follower = Primary { host: replica.client.peer.host(), ..replica.address() };
+        replication.note_follower(services, &follower, resumes).await?;
         let sending = async {
             match introduction.wants_checkpoint {
                 true => checkpoint_sender::send(shared, &mut outlet).await,

@@ -165,6 +165,10 @@ impl ReplicaSet for Replication {
         Self::recover(self, server).await
     }
 
+    fn check_attached(&self) -> Result<(), Refusal> {
+        Self::check_attached(self)
+    }
+
     fn check_write(&self) -> Result<(), Refusal> {
         if self.role.is_replica() {
             return Err(READ_ONLY);

@@ -69,6 +69,6 @@ pub(super) async fn save_users(hosting: &Hosting) -> bool {
     }
     let Err(refusal) = hosting.users.save(server).await else { return true };
     server.persistence.note_refusal(&refusal);
-    tracing::debug!(%refusal, "the users of a tenant are stored later");
+    tracing::warn!(%refusal, "a change of the users of a tenant is not stored yet");
     false
 }

@@ -97,7 +97,8 @@ fn two_copies_agree_on_the_ids_of_their_common_entries_only() {
 #[test]
 fn a_replica_that_leaves_a_living_primary_is_detached_until_that_follows_it() {
     let receiver = Receiver::start();
-    let [first, second] = [(); 2].map(|()| Site::new(&with_sink(&receiver)));
+    let options = format!("--replica-announce-ip localhost {}", with_sink(&receiver));
+    let [first, second] = [(); 2].map(|()| Site::new(&options));
     mirror(&first);
     second.follow(&first);
     second.promote();
@@ -142,7 +143,9 @@ fn a_backup_of_a_region_reaches_no_other_until_it_is_attached() {
     assert_eq!(regions::add(&mut eu.client(), us.port(), "").text(), "OK");
     order(&mut eu.client(), "SET order 1");
     await_exchange(&mut eu.client(), &mut us.client());
-    let copy = Site::restored(&eu.save(), "");
+    let home = format!("--federation-upstreams us=redis://127.0.0.1:{}", us.port());
+    let copy = Site::restored(&eu.save(), &format!("--region eu --region-homes lock:=us {home}"));
+    expect_error(copy.client().ask("DEL lock:a"), "DETACHED");
     eu.process = None;
     assert!(copy.is_detached());
     order(&mut copy.client(), "DEL order");

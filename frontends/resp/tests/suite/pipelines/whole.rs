@@ -10,6 +10,10 @@ fn the_last_message_of_a_key_has_all_of_it() {
     expect_error(client.ask("PIPELINE.CREATE p FROM in TO STREAM out WHOLE YES"), "needs a feed");
     order(client, "HSET k:hash old 1");
     order(client, "CDC.CREATE feed PREFIX k:");
+    order(client, "ACL SETUSER reader on nopass ~feed ~out +@all");
+    let reader = &mut server.client();
+    order(reader, "AUTH reader any");
+    expect_error(reader.ask("PIPELINE.CREATE p FROM feed TO STREAM out WHOLE YES"), "NOPERM");
     order(client, "PIPELINE.CREATE p FROM feed TO STREAM out WHOLE YES PAUSED");
     let writes = "HSET k:hash a 1; SET k:gone 1; HSET k:hash b 2; RPUSH k:list x y; DEL k:gone; \
         SET k:old v PXAT 4000000000000; RENAME k:old k:new; XLEN feed; PIPELINE.RESUME p";

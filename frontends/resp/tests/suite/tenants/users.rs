@@ -1,6 +1,7 @@
 //! The users of tenants go where the tenants go.
 
 use super::*;
+use crate::federation::{pipeline, run};
 use crate::site::Site;
 
 fn login(site: &Site, words: &str) -> Option<Client> {
@@ -74,6 +75,36 @@ fn a_file_decides_on_the_users_that_it_declares() {
     std::fs::write(&path, "").unwrap();
     site.client().check("ACL LOAD", OK);
     until("the user is gone", || login(&replica, "shop edited").is_none());
+}
+
+#[test]
+fn files_neither_keep_nor_remove_a_stored_user() {
+    let files = Directory::new();
+    std::fs::create_dir_all(files.path()).unwrap();
+    let path = format!("{}/users.acl", files.path());
+    std::fs::write(&path, "").unwrap();
+    let [primary, replica] = [(); 2].map(|()| Site::new(&format!("--aclfile {path}")));
+    replica.follow(&primary);
+    add_tenant(&mut primary.client(), "shop", "");
+    await_login(&replica, "shop secret");
+    for site in [&primary, &replica] {
+        run(&mut site.client(), "ACL SAVE -> OK\nACL LOAD -> OK");
+        assert!(!std::fs::read_to_string(&path).unwrap().contains("shop"));
+        assert!(login(site, "shop secret").is_some());
+    }
+    run(&mut primary.client(), "CLIENT PAUSE 600000 WRITE -> OK\nACL DELUSER shop -> TRYAGAIN...");
+}
+
+#[test]
+fn a_tenant_that_is_created_again_at_once_keeps_its_users() {
+    let primary = Site::new("");
+    let mut operator = primary.client();
+    add_tenant(&mut operator, "shop", "");
+    let is_stored = || primary.client().ask("INFO state").text().contains("of_tenants:count=1");
+    until("the user is stored", is_stored);
+    assert_eq!(pipeline(&mut operator, &["TENANT DROP shop", "TENANT CREATE shop"]), ["OK", "OK"]);
+    until("the user is stored again", is_stored);
+    assert!(login(&primary, "shop secret").is_some());
 }
 
 #[test]

@@ -193,6 +193,7 @@ fn set_user(cx: &mut Context<'_>) -> Outcome {
     if !is_name(name) {
         return Err(Refusal::text("ERR Usernames can't contain spaces or null characters"));
     }
+    check_storable(cx, name)?;
     let changed = cx.services.access.users.set(name, cx.args.from(3));
     enforce(cx, changed.map_err(|faulty| Refusal::Text(faulty.reply().into()))?);
     cx.reply.ok();
@@ -204,10 +205,24 @@ fn delete_users(cx: &mut Context<'_>) -> Outcome {
     if cx.args.from(2).any(|user| user == DEFAULT_USER) {
         return Err(Refusal::text("ERR The 'default' user cannot be removed"));
     }
+    cx.args.from(2).try_for_each(|name| check_storable(cx, name))?;
     let users = &cx.services.access.users;
     let changes: Vec<Change> = cx.args.from(2).filter_map(|name| users.remove(name)).collect();
     cx.reply.count(changes.len());
     changes.into_iter().for_each(|change| enforce(cx, change));
+    Ok(())
+}
+
+/// A failover or a stop during a pause would take the change of a stored user back.
+fn check_storable(cx: &Context<'_>, name: &[u8]) -> Outcome {
+    let services = cx.services;
+    let is_paused = services.clients.pause.check(services.monotonic()).is_some();
+    let user = services.access.users.get(name).filter(|_| is_paused);
+    if user.is_some_and(|user| permission::is_stored(services, &user)) {
+        return Err(Refusal::text(
+            "TRYAGAIN The user is stored with its tenant, and writes are paused",
+        ));
+    }
     Ok(())
 }
 
@@ -302,7 +317,8 @@ async fn load(cx: &mut Context<'_>) -> Outcome {
     let services = cx.services;
     let _one_at_a_time = services.access.using_file.lock().await;
     let declared = declarations::configured(services.host.fs.as_ref(), &services.settings).await;
-    let changes = declared.and_then(|lines| services.access.users.replace_all(&lines));
+    let is_stored = |user: &_| permission::is_stored(services, user);
+    let changes = declared.and_then(|lines| services.access.users.replace_all(&lines, &is_stored));
     let changes = changes.map_err(|faults| {
         let text = format!(
             "ERR {faults} WARNING: ACL errors detected, no change to the previously active ACL \
@@ -319,9 +335,8 @@ async fn save(cx: &mut Context<'_>) -> Outcome {
     let path = file(cx)?;
     let access = &cx.services.access;
     let _one_at_a_time = access.using_file.lock().await;
-    let saved =
-        declarations::save(cx.services.host.fs.as_ref(), &path, &access.users.lines_of_file())
-            .await;
+    let lines = access.users.lines_of_file(&|user| permission::is_stored(cx.services, user));
+    let saved = declarations::save(cx.services.host.fs.as_ref(), &path, &lines).await;
     saved.map_err(|error| {
         Refusal::Text(format!("ERR There was an error trying to save the ACLs: {error}").into())
     })?;

@@ -195,7 +195,8 @@ fn reset_stat(cx: &mut Context<'_>) -> Outcome {
 pub(super) async fn rewrite_with(cx: &mut Context<'_>, added: Added) -> Outcome {
     let users = &cx.services.access.users;
     if cx.services.settings.aclfile.is_empty() {
-        cx.services.settings.user_lines.set(users.lines_of_configuration());
+        let is_stored = |user: &_| crate::commands::permission::is_stored(cx.services, user);
+        cx.services.settings.user_lines.set(users.lines_of_configuration(&is_stored));
     }
     let written = cx.services.settings.rewrite(cx.services.host.fs.as_ref(), added).await;
     written.map_err(|why| Refusal::Text(format!("ERR {why}").into()))?;

@@ -27,6 +27,9 @@ pub trait ReplicaSet: Send + Sync {
     /// Refuses a read on a replica whose link is down, if `replica-serve-stale-data` says so.
     fn check_freshness(&self) -> Outcome;
 
+    /// Refuses what a copy of a store must not do to other systems.
+    fn check_attached(&self) -> Outcome;
+
     /// The server that this one follows.
     fn primary(&self) -> Option<Primary>;
 
