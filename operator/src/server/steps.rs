@@ -146,6 +146,13 @@ impl Cluster<'_> {
 
     async fn initialize(&mut self) -> Result<Progress> {
         self.end_restore().await?;
+        // A resumed cluster is the original. Of any other restore, only its owner knows that.
+        let detached = self.observation.reports().find(|(_, it)| it.number("detached") > 0);
+        if let Some((server, _)) = detached.filter(|_| self.status.suspension.is_some()) {
+            let reply = self.connect(server).await?.run(&["ATTACH"]).await;
+            reply.with_context(|| format!("ATTACH on {server}"))?;
+            return Ok(Progress::acted("Resuming", "the pipelines may feed their sinks again"));
+        }
         self.status.initialized = true;
         self.status.suspension = None;
         Ok(Progress::acted("Initialized", "the cluster has its data"))

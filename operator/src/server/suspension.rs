@@ -32,7 +32,7 @@ pub fn while_running(status: &mut ClusterStatus, observation: &Observation) -> P
     if observation.highest("cdc_feeds") > 0 {
         return Progress::stalled(
             "HasFeeds",
-            "feeds do not come back from an archive: delete them first",
+            "the consumers of feeds would have to start over: drop the feeds first",
         );
     }
     if observation.highest("cluster_slots_stranded") > 0 {
