@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backup::BackupSource;
-use super::common::{Conditions, PodOptions, SecretKey, Storage, name_rule, reserved_rule};
+use super::common::{
+    Conditions, PodOptions, SecretKey, Setting, Storage, name_rule, reserved_rule,
+};
 
 /// The parameters that the operator sets, or whose defaults it relies on.
 pub const RESERVED_PARAMETERS: &str = "aclfile archive-key-file archive-url availability-zone bind \
@@ -72,7 +73,7 @@ pub struct ClusterSpec {
     /// The options of the engine's URL, such as memory: 2GiB.
     #[serde(default)]
     #[x_kube(validation = Rule::new("!('object' in self)").message("the servers cannot share one object tier"))]
-    pub engine_options: BTreeMap<String, IntOrString>,
+    pub engine_options: BTreeMap<String, Setting>,
     /// The volume of each pod.
     pub storage: Storage,
     /// How the pods run. A change restarts them one at a time.
@@ -82,7 +83,7 @@ pub struct ClusterSpec {
     /// that is not live, or that is removed.
     #[serde(default)]
     #[x_kube(validation = reserved_rule("parameters", RESERVED_PARAMETERS))]
-    pub config: BTreeMap<String, IntOrString>,
+    pub config: BTreeMap<String, Setting>,
     /// The users. Unless it is listed, the user default may do everything, with the password in the
     /// Secret NAME-password.
     #[serde(default)]

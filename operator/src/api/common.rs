@@ -1,12 +1,14 @@
 //! The fields that several resources have.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::fmt;
 
 use k8s_openapi::api::core::v1::{EnvVar, ResourceRequirements, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::KubeSchema;
 use kube::core::{Message, Rule};
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 /// The name of a resource begins the names of its services and pods, which are DNS labels.
@@ -22,6 +24,34 @@ pub fn reserved_rule(noun: &str, keys: &str) -> Rule {
     let given = format!("{keys:?}.filter(name, name in self)");
     let message = format!("'the operator sets these {noun} itself: %s'.format([{given}])");
     Rule::new(format!("size({given}) == 0")).message(Message::Expression(message))
+}
+
+/// The value of a parameter or an option. The `IntOrString` of Kubernetes has only 32 bits, although
+/// its schema admits 64.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(untagged)]
+pub enum Setting {
+    Number(serde_json::Number),
+    Text(String),
+}
+
+impl JsonSchema for Setting {
+    fn schema_name() -> Cow<'static, str> {
+        "Setting".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({"x-kubernetes-int-or-string": true})
+    }
+}
+
+impl fmt::Display for Setting {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(number) => number.fmt(formatter),
+            Self::Text(text) => text.fmt(formatter),
+        }
+    }
 }
 
 /// The volume of each pod.

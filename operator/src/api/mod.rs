@@ -25,6 +25,16 @@ pub fn definitions() -> Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn a_parameter_may_have_64_bits() {
+        let config = json!({"maxmemory": 4_294_967_296_i64});
+        let spec = json!({"image": "a", "storage": {"size": "1Gi"}, "config": config});
+        let spec: super::cluster::ClusterSpec = serde_json::from_value(spec).unwrap();
+        assert_eq!(spec.config["maxmemory"].to_string(), "4294967296");
+    }
+
     #[test]
     fn the_chart_has_the_current_definitions() {
         let path = "../packaging/helm/ferrokit-operator/crds/ferrokit.yaml";

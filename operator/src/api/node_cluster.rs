@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backup::BackupSource;
 use super::cluster::Tls;
-use super::common::{Conditions, PodOptions, SecretKey, Storage, name_rule, reserved_rule};
+use super::common::{
+    Conditions, PodOptions, SecretKey, Setting, Storage, name_rule, reserved_rule,
+};
 
 /// The options that the operator sets, or whose defaults it relies on.
 const RESERVED_OPTIONS: &str = "client-address cluster-token-file engine join listen logfile \
@@ -79,7 +80,7 @@ pub struct NodeClusterSpec {
         validation = Rule::new("!('object' in self)").message("the nodes cannot share one object tier"),
         validation = Rule::new("!('durability' in self)").message("a cluster always has the durability sync")
     )]
-    pub engine_options: BTreeMap<String, IntOrString>,
+    pub engine_options: BTreeMap<String, Setting>,
     /// The volume of each pod.
     pub storage: Storage,
     /// How the pods run. A change restarts them one at a time.
@@ -92,7 +93,7 @@ pub struct NodeClusterSpec {
         validation = reserved_rule("options", RESERVED_OPTIONS),
         validation = Rule::new("self.all(name, name.matches('^[-a-z0-9]+$'))").message("write the options in lower case, with hyphens")
     )]
-    pub config: BTreeMap<String, IntOrString>,
+    pub config: BTreeMap<String, Setting>,
     /// The users. Unless it is listed, the user default may do everything, with the token in the
     /// Secret NAME-token. A change needs no restart.
     #[serde(default)]

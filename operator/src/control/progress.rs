@@ -101,6 +101,13 @@ impl Conditions {
         };
     }
 
+    /// The operator cannot look at the cluster, so its former finding must not stand.
+    pub fn doubt_availability(&mut self) {
+        if self.conditions.iter().any(|it| it.type_ == "Available") {
+            self.set_status("Available", "Unknown", "NotObserved", "");
+        }
+    }
+
     /// Returns whether that is news.
     pub(super) fn show(&mut self, progress: &Progress) -> bool {
         let Progress { outcome, reason, message } = progress;
@@ -111,9 +118,13 @@ impl Conditions {
 
     /// Returns whether the message has changed.
     fn set(&mut self, name: &str, is_true: bool, reason: &str, message: &str) -> bool {
+        self.set_status(name, if is_true { "True" } else { "False" }, reason, message)
+    }
+
+    fn set_status(&mut self, name: &str, status: &str, reason: &str, message: &str) -> bool {
         let mut new = Condition {
             type_: name.to_owned(),
-            status: if is_true { "True" } else { "False" }.to_owned(),
+            status: status.to_owned(),
             reason: reason.to_owned(),
             message: message.to_owned(),
             observed_generation: self.observed_generation,

@@ -20,6 +20,7 @@ use kube::runtime::watcher;
 use kube::{Api, Resource, ResourceExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::owner::{KIND_LABEL, NAME_LABEL};
@@ -28,17 +29,18 @@ use super::{Operator, Owner, Progress};
 use crate::api::common::Conditions;
 
 const STEP_TIME_MAX: Duration = Duration::from_secs(120);
+/// This includes reading the resource, and writing its status.
+const RECONCILING_TIME_MAX: Duration = Duration::from_secs(150);
 const DEBOUNCE_TIME: Duration = Duration::from_millis(250);
 const CONCURRENCY: u16 = 16;
 
 /// A custom resource with a controller.
 pub trait Managed:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
-    + HasStatus<Status: Clone + Default + PartialEq + Send + Sync>
+    + HasStatus<Status: Clone + Default + PartialEq + Serialize + Send + Sync>
     + Clone
     + Debug
     + DeserializeOwned
-    + Serialize
     + Send
     + Sync
     + 'static
@@ -95,8 +97,8 @@ async fn reconcile<R: Managed>(
 ) -> Result<Action, Infallible> {
     let began = Instant::now();
     let reference = cached.object_ref(&ApiResource::erase::<R>(&()));
-    let step = timeout(STEP_TIME_MAX, Box::pin(take_step::<R>(&cached, &operator))).await;
-    let outcome = match step.context("a step has taken too long").flatten() {
+    let step = timeout(RECONCILING_TIME_MAX, Box::pin(take_step::<R>(&cached, &operator))).await;
+    let outcome = match step.context("Kubernetes does not answer").flatten() {
         Ok(outcome) => outcome,
         Err(error) => {
             publish(&operator, &reference, &Progress::failed(&error)).await;
@@ -113,30 +115,62 @@ async fn take_step<R: Managed>(
 ) -> Result<Outcome> {
     operator.election.confirm().await?;
     let name = cached.name_any();
-    let api =
-        Api::<R>::namespaced(operator.client.clone(), &cached.namespace().unwrap_or_default());
-    let resource = api.get_opt(&name).await?;
-    let Some(mut resource) = resource.filter(|it| it.meta().deletion_timestamp.is_none()) else {
+    let kind = ApiResource::erase::<R>(&());
+    let namespace = cached.namespace().unwrap_or_default();
+    let api = Api::<DynamicObject>::namespaced_with(operator.client.clone(), &namespace, &kind);
+    let object = api.get_opt(&name).await?;
+    let Some(mut object) = object.filter(|it| it.meta().deletion_timestamp.is_none()) else {
         return Ok(Outcome::Done);
     };
-    let owner = Owner::new(operator, &resource)?;
-    let mut status = resource.status().cloned().unwrap_or_default();
-    R::conditions(&mut status).observed_generation = resource.meta().generation;
-    let progress = resource.advance(&owner, &mut status).await;
-    let progress = progress.unwrap_or_else(|error| Progress::failed(&error));
-    if R::conditions(&mut status).show(&progress) {
-        publish(operator, &resource.object_ref(&()), &progress).await;
+    let report = match serde_json::from_value::<R>(json!(object)) {
+        Ok(resource) => advance(operator, &resource).await?,
+        Err(error) => report_unreadable(&object, &error),
+    };
+    if report.is_news {
+        publish(operator, &object.object_ref(&kind), &report.progress).await;
     }
-    if resource.status() == Some(&status) {
-        return Ok(progress.outcome);
-    }
-    *resource.status_mut() = Some(status);
+    let Some(status) = report.changed_status else { return Ok(report.progress.outcome) };
+    object.data["status"] = status;
     // The resource has its version, so a decision about an outdated spec is refused.
-    match api.replace_status(&name, &PostParams::default(), &resource).await {
-        Ok(_) => Ok(progress.outcome),
+    match api.replace_status(&name, &PostParams::default(), &object).await {
+        Ok(_) => Ok(report.progress.outcome),
         Err(kube::Error::Api(error)) if matches!(error.code, 404 | 409) => Ok(Outcome::Acted),
         Err(error) => Err(error).context("the status cannot be written"),
     }
+}
+
+/// What a step has to tell.
+struct Report {
+    progress: Progress,
+    is_news: bool,
+    changed_status: Option<Value>,
+}
+
+async fn advance<R: Managed>(operator: &Arc<Operator>, resource: &R) -> Result<Report> {
+    let owner = Owner::new(operator, resource)?;
+    let mut status = resource.status().cloned().unwrap_or_default();
+    R::conditions(&mut status).observed_generation = resource.meta().generation;
+    let step = timeout(STEP_TIME_MAX, resource.advance(&owner, &mut status)).await;
+    let progress = step.context("a step has taken too long").flatten();
+    let progress = progress.unwrap_or_else(|error| Progress::failed(&error));
+    let is_news = R::conditions(&mut status).show(&progress);
+    let changed_status = (resource.status() != Some(&status)).then(|| json!(status));
+    Ok(Report { progress, is_news, changed_status })
+}
+
+/// Changes only the conditions, because the rest of the status has decisions.
+fn report_unreadable(object: &DynamicObject, error: &serde_json::Error) -> Report {
+    let message = format!("the operator cannot read this resource: {error}");
+    let progress = Progress::stalled("Unreadable", message);
+    let mut status = object.data["status"].clone();
+    let former: Conditions = serde_json::from_value(status.clone()).unwrap_or_default();
+    let mut conditions = former.clone();
+    conditions.observed_generation = object.metadata.generation;
+    conditions.doubt_availability();
+    let is_news = conditions.show(&progress);
+    status["observedGeneration"] = json!(conditions.observed_generation);
+    status["conditions"] = json!(conditions.conditions);
+    Report { progress, is_news, changed_status: (conditions != former).then_some(status) }
 }
 
 async fn publish(operator: &Operator, resource: &ObjectReference, progress: &Progress) {
@@ -153,5 +187,34 @@ async fn publish(operator: &Operator, resource: &ObjectReference, progress: &Pro
     };
     if let Err(error) = operator.recorder.publish(&event, resource).await {
         tracing::warn!(%error, "an event is lost");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::FerrokitCluster;
+
+    #[test]
+    fn a_resource_that_cannot_be_read_is_stalled_and_keeps_its_decisions() {
+        let mut conditions = Conditions::default();
+        conditions.set_available(Ok(()));
+        conditions.show(&Progress::done("Ready", "all is well"));
+        let status = json!({"initialized": true, "conditions": conditions.conditions});
+        let fields = json!({"metadata": {}, "spec": {"image": 1}, "status": status});
+        let error = serde_json::from_value::<FerrokitCluster>(fields.clone()).unwrap_err();
+        let mut object: DynamicObject = serde_json::from_value(fields).unwrap();
+
+        let status = report_unreadable(&object, &error).changed_status.unwrap();
+        let shown = status["conditions"].as_array().unwrap().iter();
+        let shown = Value::from_iter(shown.map(|it| json!([it["type"], it["status"]])));
+        assert_eq!(
+            shown,
+            json!([["Available", "Unknown"], ["Stalled", "True"], ["Ready", "False"]])
+        );
+        assert_eq!(status["initialized"], true);
+
+        object.data["status"] = status;
+        assert!(report_unreadable(&object, &error).changed_status.is_none());
     }
 }

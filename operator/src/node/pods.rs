@@ -201,7 +201,7 @@ fn options_file(spec: &NodeClusterSpec) -> String {
 }
 
 fn engine_url(spec: &NodeClusterSpec) -> String {
-    let option = |(name, value)| format!("{name}={}", json!(value).to_string().trim_matches('"'));
+    let option = |(name, value)| format!("{name}={value}");
     let options = Vec::from_iter(spec.engine_options.iter().map(option));
     format!("lsm:{DATA_PATH}/db?{}", options.join("&")).trim_end_matches('?').to_owned()
 }

@@ -6,7 +6,6 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
 use super::observation::{Observation, Server, Update};
-use super::parameters::text_of;
 use super::report::Report;
 use super::{Cluster, WITNESS, pods};
 use crate::api::cluster::{Archive, ArchiveStatus, ClusterSpec, ClusterStatus, Restore};
@@ -135,7 +134,7 @@ impl Cluster<'_> {
         // The credentials may not fit a former URL, so those archives are left to the user.
         self.status.archives.retain(|it| it.url.starts_with(&root(self.owner, archive)));
         let retention = match self.spec.config.get("archive-retention") {
-            Some(seconds) => text_of(seconds).parse().context("archive-retention")?,
+            Some(seconds) => seconds.to_string().parse().context("archive-retention")?,
             None => RETENTION_SECONDS,
         };
         let present = present_urls(self.status, self.observation);

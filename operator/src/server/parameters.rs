@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::json;
 
 use super::Cluster;
 use super::connection::Refusal;
 use super::observation::{Server, Update};
 use crate::api::cluster::ClusterSpec;
+use crate::api::common::Setting;
 use crate::control::{Progress, fingerprint};
 use crate::workloads::instance::Instance;
 use crate::workloads::template::Template;
@@ -23,21 +23,14 @@ const RESTART_ANNOTATION: &str = "ferrokit.github.io/restart-for-parameters";
 /// The fingerprint of parameters that the server has refused.
 const REFUSED_ANNOTATION: &str = "ferrokit.github.io/refused-parameters";
 
-pub fn text_of(value: &IntOrString) -> String {
-    match value {
-        IntOrString::Int(number) => number.to_string(),
-        IntOrString::String(text) => text.clone(),
-    }
-}
-
 /// The file in TOML, which has the escapes of JSON.
 pub fn file(spec: &ClusterSpec) -> String {
     let lines = spec.config.iter().map(|(name, value)| line(name, value) + "\n");
     "# From the FerrokitCluster.\n".to_owned() + &String::from_iter(lines)
 }
 
-fn line(name: &str, value: &IntOrString) -> String {
-    format!("{} = {}", json!(name), json!(text_of(value)))
+fn line(name: &str, value: &Setting) -> String {
+    format!("{} = {}", json!(name), json!(value.to_string()))
 }
 
 pub fn update_for(instance: &Instance, template: &Template) -> Update {
@@ -83,7 +76,7 @@ impl Cluster<'_> {
         let mut changed = self.spec.config.clone();
         changed.retain(|name, value| !present.contains(&line(name, value).as_str()));
         let mut command = vec!["CONFIG".to_owned(), "SET".to_owned()];
-        command.extend(changed.iter().flat_map(|(name, value)| [name.clone(), text_of(value)]));
+        command.extend(changed.iter().flat_map(|(name, value)| [name.clone(), value.to_string()]));
         let names = Vec::from_iter(changed.into_keys()).join(", ");
         let wanted = file(self.spec);
         let mark = fingerprint(&wanted);
@@ -159,7 +152,7 @@ mod tests {
 
     #[test]
     fn a_value_cannot_begin_another_line() {
-        let value = IntOrString::String("x\"\nport = 1".to_owned());
+        let value = Setting::Text("x\"\nport = 1".to_owned());
         assert_eq!(line("a", &value), r#""a" = "x\"\nport = 1""#);
     }
 }

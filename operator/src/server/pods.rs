@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::parameters::{self, FILE_ANNOTATION, text_of};
+use super::parameters::{self, FILE_ANNOTATION};
 use super::{WITNESS, archives, witness};
 use crate::api::cluster::{Archive, ClusterSpec, ClusterStatus};
 use crate::api::common::Storage;
@@ -100,7 +100,7 @@ pub fn restore(owner: &Owner, spec: &ClusterSpec, host: Option<&str>) -> Contain
         None => container.add_args(&["--check"]),
     }
     if let Some(memory) = spec.engine_options.get("memory") {
-        container.add_args(&["--scratch-options", &format!("memory={}", text_of(memory))]);
+        container.add_args(&["--scratch-options", &format!("memory={memory}")]);
     }
     container
 }
@@ -202,8 +202,7 @@ fn login_url(host: &str) -> String {
 }
 
 fn engine_url(spec: &ClusterSpec) -> String {
-    let options =
-        spec.engine_options.iter().map(|(name, value)| format!("{name}={}", text_of(value)));
+    let options = spec.engine_options.iter().map(|(name, value)| format!("{name}={value}"));
     let url = format!("{}:./db?{}", spec.engine, Vec::from_iter(options).join("&"));
     url.trim_end_matches('?').to_owned()
 }

@@ -81,10 +81,6 @@ spec:
                 type: object
               config:
                 additionalProperties:
-                  description: >-
-                    IntOrString is a type that can hold an int32 or a string.  When used in JSON or
-                    YAML marshalling and unmarshalling, it produces or consumes the inner type. 
-                    This allows you to have, for example, a JSON field that can accept a name or number.
                   x-kubernetes-int-or-string: true
                 default: {}
                 description: |-
@@ -122,10 +118,6 @@ spec:
                   rule: self == oldSelf
               engineOptions:
                 additionalProperties:
-                  description: >-
-                    IntOrString is a type that can hold an int32 or a string.  When used in JSON or
-                    YAML marshalling and unmarshalling, it produces or consumes the inner type. 
-                    This allows you to have, for example, a JSON field that can accept a name or number.
                   x-kubernetes-int-or-string: true
                 default: {}
                 description: "The options of the engine's URL, such as memory: 2GiB."
@@ -913,10 +905,6 @@ spec:
             properties:
               config:
                 additionalProperties:
-                  description: >-
-                    IntOrString is a type that can hold an int32 or a string.  When used in JSON or
-                    YAML marshalling and unmarshalling, it produces or consumes the inner type. 
-                    This allows you to have, for example, a JSON field that can accept a name or number.
                   x-kubernetes-int-or-string: true
                 default: {}
                 description: "Options of the node, such as transaction-age: 10s. A change restarts the pods one at a time."
@@ -941,10 +929,6 @@ spec:
                 type: integer
               engineOptions:
                 additionalProperties:
-                  description: >-
-                    IntOrString is a type that can hold an int32 or a string.  When used in JSON or
-                    YAML marshalling and unmarshalling, it produces or consumes the inner type. 
-                    This allows you to have, for example, a JSON field that can accept a name or number.
                   x-kubernetes-int-or-string: true
                 default: {}
                 description: "The options of the engine lsm, such as memory: 2GiB."
