@@ -1,5 +1,7 @@
 //! [`FerrokitBackup`]: one backup of a cluster, or a schedule of them.
 
+use std::fmt;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::core::Rule;
 use kube::{CustomResource, KubeSchema};
@@ -134,6 +136,14 @@ pub struct BackupSource {
     /// One of its backups, such as 20270105T030012Z-5f2c9a. The default is the newest.
     #[schemars(length(max = 64), regex(pattern = "^[0-9]{8}T[0-9]{6}Z-[0-9a-f]{6}$"))]
     pub id: Option<String>,
+}
+
+/// The status of a cluster stores this text, so it must be the same in every release.
+impl fmt::Display for BackupSource {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "the backup {}", self.name)?;
+        self.id.iter().try_for_each(|id| write!(formatter, "/{id}"))
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize, JsonSchema)]

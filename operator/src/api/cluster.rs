@@ -1,6 +1,7 @@
 //! [`FerrokitCluster`]: a cluster of Redis-compatible servers.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{CustomResource, KubeSchema};
@@ -119,7 +120,8 @@ pub struct User {
     pub name: String,
     /// The rules, as for ACL SETUSER, such as "~shop:* +@all -@dangerous".
     pub rules: String,
-    /// The password. A change of the Secret needs no restart.
+    /// The password. A second one may lie in the same Secret, under the key KEY-previous. A change
+    /// of the Secret needs no restart.
     pub password_secret: Option<SecretKey>,
 }
 
@@ -171,6 +173,19 @@ pub struct Restore {
     pub time: Option<String>,
 }
 
+/// The status stores this text, so it must be the same in every release.
+impl fmt::Display for Restore {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(backup) = &self.backup {
+            backup.fmt(formatter)?;
+        }
+        if let Some(archive) = &self.archive {
+            write!(formatter, "the archive {}", archive.url)?;
+        }
+        self.time.iter().try_for_each(|time| write!(formatter, " at {time}"))
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterStatus {
@@ -191,6 +206,9 @@ pub struct ClusterStatus {
     pub witness_moved_from: Vec<String>,
     /// Whether the cluster has got its slots. From then on, nothing is restored into it.
     pub initialized: bool,
+    /// Where the cluster has got its first data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
     /// The folder with the archives of all servers. Each resumption begins another.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive_url: Option<String>,

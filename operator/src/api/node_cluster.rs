@@ -170,6 +170,9 @@ pub struct NodeClusterStatus {
     pub nodes: Vec<NodeStatus>,
     /// Whether clients are admitted. From then on, nothing is bootstrapped or restored.
     pub initialized: bool,
+    /// Where the cluster has got its first data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize, JsonSchema)]

@@ -7,7 +7,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
@@ -17,24 +17,30 @@ use self::run::Run;
 use self::source::Source;
 use crate::api::backup::{BackupSpec, BackupStatus, FerrokitBackup};
 use crate::api::common::Conditions;
-use crate::control::{Managed, Owner, Progress};
+use crate::control::{Managed, Owner, Progress, Setbacks};
 
 impl Managed for FerrokitBackup {
     fn conditions(status: &mut BackupStatus) -> &mut Conditions {
         &mut status.conditions
     }
 
-    async fn advance(&self, owner: &Owner, status: &mut BackupStatus) -> Result<Progress> {
+    async fn advance(
+        &self,
+        owner: &Owner,
+        status: &mut BackupStatus,
+        setbacks: &mut Setbacks,
+    ) -> Result<Progress> {
         let spec = &self.spec;
         let runs = Run::list(owner).await?;
         runs.iter().for_each(|run| status.note(run));
-        remove_obsolete(owner, self.status.as_ref(), &runs).await?;
+        setbacks.note(remove_obsolete(owner, self.status.as_ref(), &runs).await);
         let is_single = spec.schedule.is_none();
         if is_single && status.newest().is_some() {
             return Ok(Progress::done("Complete", status.summary()));
         }
         let job = Source::read(owner, &spec.cluster).await?.map(|it| job::fields(owner, spec, it));
-        let scheduled = update_schedule(owner, spec, job.as_ref().ok()).await;
+        setbacks.note(update_schedule(owner, spec, job.as_ref().ok()).await);
+        setbacks.note(check_credentials(owner, spec).await);
         let wanted = job.as_ref().ok().map(job::Marks::of_fields);
         for run in &runs {
             if let Some(why) = run.why_to_delete(wanted.as_ref(), is_single, Timestamp::now()) {
@@ -43,7 +49,6 @@ impl Managed for FerrokitBackup {
                 return Ok(Progress::acted("DeletingJob", message));
             }
         }
-        scheduled?;
         match job {
             Err(obstacle) => Ok(obstacle),
             Ok(job) if is_single && runs.is_empty() => {
@@ -54,6 +59,13 @@ impl Managed for FerrokitBackup {
             Ok(_) => Ok(status.progress(spec, &runs)),
         }
     }
+}
+
+/// Otherwise a schedule would be ready until the night in which its job cannot start.
+async fn check_credentials(owner: &Owner, spec: &BackupSpec) -> Result<()> {
+    let secret = spec.destination.credentials_secret.as_ref().filter(|_| !spec.paused);
+    let Some(name) = secret else { return Ok(()) };
+    owner.secret(name).await.map(drop).context("spec.destination")
 }
 
 /// An ended pod keeps its scratch volume. Its report must be in the stored status before it goes.

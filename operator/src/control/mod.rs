@@ -5,6 +5,7 @@ mod metrics;
 mod owner;
 mod progress;
 mod reconciling;
+mod setbacks;
 
 use std::sync::Arc;
 
@@ -13,9 +14,10 @@ use kube::runtime::events::{Recorder, Reporter};
 
 pub use self::election::Election;
 pub use self::metrics::Metrics;
-pub use self::owner::{Owner, fingerprint, hex, random_hex};
+pub use self::owner::{Owner, fingerprint, hex, random_hex, value_of};
 pub use self::progress::Progress;
 pub use self::reconciling::{Managed, watch};
+pub use self::setbacks::Setbacks;
 
 /// The name of this program as a field manager, and in labels and events.
 const MANAGER: &str = "ferrokit-operator";

@@ -121,9 +121,13 @@ impl Owner {
         }
     }
 
-    pub async fn secret_value(&self, name: &str, key: &str) -> Result<Vec<u8>> {
+    pub async fn secret(&self, name: &str) -> Result<Secret> {
         let secret = self.api::<Secret>().get_opt(name).await?;
-        value_of(&secret.with_context(|| format!("the Secret {name} does not exist"))?, key)
+        secret.with_context(|| format!("the Secret {name} does not exist"))
+    }
+
+    pub async fn secret_value(&self, name: &str, key: &str) -> Result<Vec<u8>> {
+        value_of(&self.secret(name).await?, key)
     }
 
     /// A value of a Secret, which is created with a random one unless it exists.
@@ -178,7 +182,7 @@ fn drop_nulls(value: &mut Value) {
     }
 }
 
-fn value_of(secret: &Secret, key: &str) -> Result<Vec<u8>> {
+pub fn value_of(secret: &Secret, key: &str) -> Result<Vec<u8>> {
     let value = secret.data.as_ref().and_then(|data| data.get(key));
     let value = value.filter(|it| !it.0.trim_ascii().is_empty());
     let missing = || anyhow!("the Secret {} has no value for the key {key}", secret.name_any());

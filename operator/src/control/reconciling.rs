@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 use super::owner::{KIND_LABEL, NAME_LABEL};
 use super::progress::Outcome;
-use super::{Operator, Owner, Progress};
+use super::{Operator, Owner, Progress, Setbacks};
 use crate::api::common::Conditions;
 
 const STEP_TIME_MAX: Duration = Duration::from_secs(120);
@@ -53,6 +53,7 @@ pub trait Managed:
         &self,
         owner: &Owner,
         status: &mut Self::Status,
+        setbacks: &mut Setbacks,
     ) -> impl Future<Output = Result<Progress>> + Send;
 }
 
@@ -150,9 +151,11 @@ async fn advance<R: Managed>(operator: &Arc<Operator>, resource: &R) -> Result<R
     let owner = Owner::new(operator, resource)?;
     let mut status = resource.status().cloned().unwrap_or_default();
     R::conditions(&mut status).observed_generation = resource.meta().generation;
-    let step = timeout(STEP_TIME_MAX, resource.advance(&owner, &mut status)).await;
+    let mut setbacks = Setbacks::default();
+    let step = timeout(STEP_TIME_MAX, resource.advance(&owner, &mut status, &mut setbacks)).await;
     let progress = step.context("a step has taken too long").flatten();
     let progress = progress.unwrap_or_else(|error| Progress::failed(&error));
+    let progress = setbacks.beside(progress);
     let is_news = R::conditions(&mut status).show(&progress);
     let changed_status = (resource.status() != Some(&status)).then(|| json!(status));
     Ok(Report { progress, is_news, changed_status })

@@ -147,3 +147,15 @@ fn request<M>(token: &str, message: M) -> Result<Request<M>> {
 fn answer<M>(outcome: Result<Response<M>, Status>) -> Result<M> {
     outcome.map(Response::into_inner).map_err(|status| anyhow!("{}", status.message()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_are_read_as_the_node_reads_them() {
+        assert_eq!(parse_tokens("\u{feff}x\r\n\n# old one\n y \n".as_bytes()).unwrap(), ["x", "y"]);
+        assert!(parse_tokens(b"two words").is_err());
+        assert!(parse_tokens(b"# none").is_err());
+    }
+}

@@ -7,6 +7,7 @@ mod plan;
 pub mod pods;
 mod steps;
 mod users;
+mod users_file;
 
 use anyhow::Result;
 use k8s_openapi::ByteString;
@@ -20,48 +21,57 @@ use self::pods::{CLIENT_PORT, METRICS_PORT, PEER_PORT, SEEDS_KEY};
 use crate::api::FerrokitNodeCluster;
 use crate::api::common::Conditions;
 use crate::api::node_cluster::{NodeClusterSpec, NodeClusterStatus};
-use crate::control::{Managed, Owner, Progress};
+use crate::control::{Managed, Owner, Progress, Setbacks};
 use crate::workloads::instance::{Instance, ready_count};
-use crate::workloads::services;
+use crate::workloads::{origin, services};
 
 impl Managed for FerrokitNodeCluster {
     fn conditions(status: &mut NodeClusterStatus) -> &mut Conditions {
         &mut status.conditions
     }
 
-    async fn advance(&self, owner: &Owner, status: &mut NodeClusterStatus) -> Result<Progress> {
+    async fn advance(
+        &self,
+        owner: &Owner,
+        status: &mut NodeClusterStatus,
+        setbacks: &mut Setbacks,
+    ) -> Result<Progress> {
         let spec = &self.spec;
         let instances = Instance::list(owner).await?;
         status.pods = ready_count(&instances);
+        let facts = origin::Facts {
+            uid: &owner.reference.uid,
+            instances: &instances,
+            is_initialized: status.initialized,
+            source: spec.restore.as_ref().map(|it| it.backup.to_string()),
+        };
+        origin::review(&mut status.origin, &facts, setbacks);
         // The volumes outlive the status, and the status outlives the volumes.
         status.initialized |=
             instances.iter().flat_map(|it| &it.volume).any(|it| it.is_initialized);
         let is_initialized = status.initialized;
-        // A service that someone has edited must not keep a running cluster from being repaired.
-        let services = match apply_services(owner, &instances, is_initialized).await {
-            Err(error) if !is_initialized => return Err(error),
-            outcome => outcome,
-        };
-        let access = &Access::read(owner, spec).await?;
+        apply_services(owner, &instances, is_initialized, setbacks).await;
+        let access = Access::read(owner, spec).await;
+        let access = &access.inspect_err(|_| status.conditions.doubt_availability())?;
         let observation = &Observation::take(owner, spec, access, instances).await;
         show(status, observation);
-        let progress =
-            Cluster { owner, spec, is_initialized, access, observation }.advance().await?;
-        if progress.is_done() {
-            services?;
-        }
-        Ok(progress)
+        Cluster { owner, spec, is_initialized, access, observation }.advance(setbacks).await
     }
 }
 
 /// Without their service, neither clients nor backups see a cluster that is half restored.
-async fn apply_services(owner: &Owner, instances: &[Instance], is_initialized: bool) -> Result<()> {
-    services::apply_budget(owner, instances).await?;
-    services::apply_headless(owner, &[CLIENT_PORT, PEER_PORT, METRICS_PORT]).await?;
+async fn apply_services(
+    owner: &Owner,
+    instances: &[Instance],
+    is_initialized: bool,
+    setbacks: &mut Setbacks,
+) {
+    setbacks.note(services::apply_budget(owner, instances).await);
+    setbacks.note(services::apply_headless(owner, &[CLIENT_PORT, PEER_PORT, METRICS_PORT]).await);
     if is_initialized {
-        owner.apply::<Service>(&owner.name, services::for_clients(owner, CLIENT_PORT)).await?;
+        let for_clients = services::for_clients(owner, CLIENT_PORT);
+        setbacks.note(owner.apply::<Service>(&owner.name, for_clients).await);
     }
-    Ok(())
 }
 
 fn show(status: &mut NodeClusterStatus, observation: &Observation) {
@@ -88,21 +98,18 @@ struct Cluster<'c> {
 }
 
 impl Cluster<'_> {
-    async fn advance(&self) -> Result<Progress> {
-        // A wrong user or size must not keep a running cluster from being repaired.
-        let volumes = self.update_volumes(self.is_initialized).await;
-        let users = match self.update_users().await {
-            Err(error) if !self.has_users().await? => return Err(error),
-            outcome => outcome,
-        };
-        self.update_seeds().await?;
-        self.remove_finished_jobs().await?;
+    async fn advance(&self, setbacks: &mut Setbacks) -> Result<Progress> {
+        // These do not wait for health, since they give up no copy, and may be what heals.
+        setbacks.note(self.update_volumes(self.is_initialized).await);
+        let users = self.update_users(setbacks).await;
+        let users = setbacks.note(users).flatten();
+        setbacks.note(self.update_seeds().await);
+        setbacks.note(self.remove_finished_jobs().await);
         let goal = Goal::of(self.spec, self.is_initialized);
         if let Some(step) = plan::next_step(&goal, self.observation) {
             return self.take(step).await;
         }
-        volumes?;
-        Ok(users?.unwrap_or_else(|| Progress::done("Ready", "the cluster is as its spec asks")))
+        Ok(users.unwrap_or_else(|| Progress::done("Ready", "the cluster is as its spec asks")))
     }
 
     async fn update_volumes(&self, is_initialized: bool) -> Result<()> {

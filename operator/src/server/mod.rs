@@ -11,22 +11,23 @@ mod slots;
 mod steps;
 mod suspension;
 mod users;
+mod users_file;
 mod witness;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use k8s_openapi::api::core::v1::Service;
 use serde_json::json;
 
 use self::connection::Access;
-use self::observation::Observation;
+use self::observation::{Observation, Server};
 use self::plan::Goal;
 use self::pods::{CLIENT_PORT, METRICS_PORT, PEER_PORT, STUDIO_PORT};
 use crate::api::FerrokitCluster;
 use crate::api::cluster::{ClusterSpec, ClusterStatus, Stage};
 use crate::api::common::Conditions;
-use crate::control::{Managed, Owner, Progress};
+use crate::control::{Managed, Owner, Progress, Setbacks};
 use crate::workloads::instance::{Instance, ready_count};
-use crate::workloads::services;
+use crate::workloads::{origin, services};
 
 /// The group of a server that only votes. Every other group is the number of a shard.
 const WITNESS: &str = "witness";
@@ -36,22 +37,29 @@ impl Managed for FerrokitCluster {
         &mut status.conditions
     }
 
-    async fn advance(&self, owner: &Owner, status: &mut ClusterStatus) -> Result<Progress> {
+    async fn advance(
+        &self,
+        owner: &Owner,
+        status: &mut ClusterStatus,
+        setbacks: &mut Setbacks,
+    ) -> Result<Progress> {
         let spec = &self.spec;
         let instances = Instance::list(owner).await?;
         status.pods = ready_count(&instances);
         status.archive_url = archives::folder(owner, spec, status);
+        let facts = origin::Facts {
+            uid: &owner.reference.uid,
+            instances: &instances,
+            is_initialized: status.initialized,
+            source: spec.restore.as_ref().map(ToString::to_string),
+        };
+        origin::review(&mut status.origin, &facts, setbacks);
         if let Some(progress) = suspension::while_stopped(owner, spec, status, &instances).await? {
             return Ok(progress);
         }
-        // A service that somebody has edited must not keep a running cluster from being repaired.
-        let applied = match apply_client_services(owner, spec).await {
-            Err(error) if !status.initialized => return Err(error),
-            outcome => outcome,
-        };
-        services::apply_headless(owner, &[CLIENT_PORT, PEER_PORT, METRICS_PORT]).await?;
-        services::apply_budget(owner, &instances).await?;
-        let access = Access::read(owner, spec).await?;
+        apply_services(owner, spec, &instances, setbacks).await;
+        let access = Access::read(owner, spec).await;
+        let access = access.inspect_err(|_| status.conditions.doubt_availability())?;
         let observation = Observation::take(owner, spec, status, &access, instances).await;
         status.servers = observation.server_statuses();
         let is_locked = suspension::locks_users_out(status);
@@ -61,11 +69,7 @@ impl Managed for FerrokitCluster {
         archives::note_present(status, &observation);
         let mut cluster =
             Cluster { owner, spec, status, access: &access, observation: &observation };
-        let progress = cluster.advance().await?;
-        if progress.is_done() {
-            applied?;
-        }
-        Ok(progress)
+        cluster.advance(setbacks).await
     }
 }
 
@@ -79,15 +83,15 @@ struct Cluster<'c> {
 }
 
 impl Cluster<'_> {
-    async fn advance(&mut self) -> Result<Progress> {
-        // A wrong user or size must not keep a running cluster from being repaired.
-        let users = match self.update_users().await {
-            Ok(Some(progress)) => return Ok(progress),
-            Err(error) if !self.status.initialized => return Err(error),
-            outcome => outcome,
-        };
-        let certificates = self.renew_certificates().await;
-        let volumes = self.update_volumes().await;
+    async fn advance(&mut self, setbacks: &mut Setbacks) -> Result<Progress> {
+        // These do not wait for health, since they give up no copy, and may be what heals.
+        self.update_volumes(setbacks).await;
+        let renewal = self.renew_certificates(setbacks).await;
+        let users = self.update_users(setbacks).await;
+        let has_users = users.is_ok();
+        if let Some(progress) = setbacks.note(users).flatten() {
+            return Ok(progress);
+        }
         if let Some(step) = plan::next_step(&Goal::of(self.spec, self.status), self.observation) {
             // The step may write, so the wait for the archives must begin again after it.
             if self.stage() == Some(Stage::Uploading) {
@@ -95,10 +99,11 @@ impl Cluster<'_> {
             }
             return self.take(step).await;
         }
-        users?;
-        volumes?;
-        if let Some(progress) = certificates?.or_else(|| archives::obstacle(self.observation)) {
+        if let Some(progress) = renewal.or_else(|| archives::obstacle(self.observation)) {
             return Ok(progress);
+        }
+        if self.spec.suspended && !has_users {
+            return Ok(Progress::waiting("Suspending", "not all servers have their users yet"));
         }
         if self.spec.suspended {
             return Ok(suspension::while_running(self.status, self.observation));
@@ -112,30 +117,30 @@ impl Cluster<'_> {
         Ok(Progress::done("Ready", "the cluster is as its spec asks"))
     }
 
-    async fn update_volumes(&self) -> Result<()> {
-        let mut outcome = Ok(());
+    async fn update_volumes(&self, setbacks: &mut Setbacks) {
         for server in &self.observation.servers {
             let instance = &server.instance;
             let storage = pods::storage_of(self.spec, &instance.group);
-            let updated =
-                instance.update_volume(self.owner, &storage, self.status.initialized).await;
-            outcome = outcome.and(updated);
+            setbacks
+                .note(instance.update_volume(self.owner, &storage, self.status.initialized).await);
         }
-        outcome
     }
 
     /// A changed Secret reaches the files of a pod late, so this is repeated until it shows.
-    async fn renew_certificates(&self) -> Result<Option<Progress>> {
+    async fn renew_certificates(&self, setbacks: &mut Setbacks) -> Option<Progress> {
         let mut progress = None;
-        for server in &self.observation.servers {
-            if server.report.as_ref().is_ok_and(|it| it.has_old_certificate) {
-                let mut connection = self.connect(server).await?;
-                connection.run(&["CONFIG", "SET", "tls-cert-file", pods::CERTIFICATE_PATH]).await?;
-                let message = format!("{server} still shows its former certificate");
-                progress = Some(Progress::waiting("RenewingCertificate", message));
-            }
+        for (server, _) in self.observation.answering().filter(|(_, it)| it.has_old_certificate) {
+            setbacks.note(self.reload_certificate(server).await);
+            let message = format!("{server} still shows its former certificate");
+            progress = Some(Progress::waiting("RenewingCertificate", message));
         }
-        Ok(progress)
+        progress
+    }
+
+    async fn reload_certificate(&self, server: &Server) -> Result<()> {
+        let command = ["CONFIG", "SET", "tls-cert-file", pods::CERTIFICATE_PATH];
+        let reply = self.connect(server).await?.run(&command).await;
+        reply.with_context(|| format!("the certificate of {server}"))
     }
 
     fn stage(&self) -> Option<Stage> {
@@ -143,8 +148,20 @@ impl Cluster<'_> {
     }
 }
 
-async fn apply_client_services(owner: &Owner, spec: &ClusterSpec) -> Result<()> {
-    owner.apply::<Service>(&owner.name, services::for_clients(owner, CLIENT_PORT)).await?;
+async fn apply_services(
+    owner: &Owner,
+    spec: &ClusterSpec,
+    instances: &[Instance],
+    setbacks: &mut Setbacks,
+) {
+    let for_clients = services::for_clients(owner, CLIENT_PORT);
+    setbacks.note(owner.apply::<Service>(&owner.name, for_clients).await);
+    setbacks.note(apply_studio_service(owner, spec).await);
+    setbacks.note(services::apply_headless(owner, &[CLIENT_PORT, PEER_PORT, METRICS_PORT]).await);
+    setbacks.note(services::apply_budget(owner, instances).await);
+}
+
+async fn apply_studio_service(owner: &Owner, spec: &ClusterSpec) -> Result<()> {
     let name = format!("{}-studio", owner.name);
     if spec.studio.is_none() {
         return owner.remove::<Service>(&name).await;

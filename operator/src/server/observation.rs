@@ -87,12 +87,15 @@ impl Observation {
         self.members.iter().find(|it| Some(&it.id) == member.primary.as_ref()).unwrap_or(member)
     }
 
+    /// The servers that answer, whether or not they are members.
+    pub fn answering(&self) -> impl Iterator<Item = (&Server, &Report)> {
+        self.servers.iter().filter_map(|server| Some((server, server.report.as_ref().ok()?)))
+    }
+
     /// The members that answer.
     pub fn reports(&self) -> impl Iterator<Item = (&Server, &Report)> {
-        self.servers.iter().filter_map(|server| {
-            let report = server.report.as_ref().ok()?;
-            (self.member_at(server)?.id == report.id).then_some((server, report))
-        })
+        self.answering()
+            .filter(|(server, report)| self.member_at(server).is_some_and(|it| it.id == report.id))
     }
 
     /// The highest value that any member reports.

@@ -83,6 +83,10 @@ impl Instance {
         self.pod.as_ref().is_some_and(|it| it.is_ready)
     }
 
+    pub fn pod_annotation(&self, name: &str) -> Option<&str> {
+        self.pod.as_ref()?.annotation(name)
+    }
+
     pub fn problem(&self) -> Option<&str> {
         self.pod.as_ref()?.problem.as_deref()
     }
@@ -127,6 +131,10 @@ fn entry<'i>(
 }
 
 impl Volume {
+    pub(super) fn initialized_by(&self) -> Option<&str> {
+        self.annotations.get(INITIALIZED_ANNOTATION).map(String::as_str)
+    }
+
     fn of(claim: &PersistentVolumeClaim) -> Self {
         let phase = claim.status.as_ref().and_then(|it| it.phase.as_deref());
         let is_terminating = claim.metadata.deletion_timestamp.is_some();

@@ -109,7 +109,8 @@ impl Instance {
             return Ok(());
         };
         if is_initialized && !volume.is_initialized {
-            self.annotate_volume(owner, json!({INITIALIZED_ANNOTATION: "true"})).await?;
+            self.annotate_volume(owner, json!({INITIALIZED_ANNOTATION: owner.reference.uid}))
+                .await?;
         }
         if volume.has_owner != (storage.when_deleted == WhenDeleted::Delete) {
             let owners = owners_of_volume(owner, storage);

@@ -3,6 +3,7 @@
 pub mod instance;
 pub mod jobs;
 pub mod lifecycle;
+pub mod origin;
 pub mod pod;
 pub mod services;
 pub mod template;
@@ -17,5 +18,5 @@ const SERVING_LABEL: &str = "ferrokit.github.io/serves-clients";
 const REVISION_ANNOTATION: &str = "ferrokit.github.io/revision";
 /// On a volume: its instance is being removed. That is never taken back.
 const LEAVING_ANNOTATION: &str = "ferrokit.github.io/leaving";
-/// On a volume: its cluster has had data. This outlives the status of a deleted resource.
+/// On a volume: the uid of the resource under which it first had data. This outlives the status of a deleted resource.
 const INITIALIZED_ANNOTATION: &str = "ferrokit.github.io/initialized";

@@ -634,7 +634,9 @@ spec:
                       - message: that is the operator's own user
                         rule: self != 'ferrokit-operator'
                     passwordSecret:
-                      description: The password. A change of the Secret needs no restart.
+                      description: |-
+                        The password. A second one may lie in the same Secret, under the key KEY-previous. A change
+                        of the Secret needs no restart.
                       nullable: true
                       properties:
                         key:
@@ -768,6 +770,10 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              origin:
+                description: Where the cluster has got its first data.
+                nullable: true
+                type: string
               pods:
                 default: ""
                 description: How many pods are ready, of how many.
@@ -1601,6 +1607,10 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              origin:
+                description: Where the cluster has got its first data.
+                nullable: true
+                type: string
               pods:
                 default: ""
                 description: How many pods are ready, of how many.
