@@ -14,9 +14,9 @@ use super::common::{
 };
 
 /// The parameters that the operator sets, or whose defaults it relies on.
-pub const RESERVED_PARAMETERS: &str = "aclfile archive-key-file archive-url availability-zone bind \
-    cluster-announce-bus-port cluster-announce-hostname cluster-announce-ip cluster-announce-port \
-    cluster-announce-tls-port cluster-config-file cluster-enabled cluster-port \
+pub const RESERVED_PARAMETERS: &str = "aclfile admin-port archive-key-file archive-url \
+    availability-zone bind cluster-announce-bus-port cluster-announce-hostname cluster-announce-ip \
+    cluster-announce-port cluster-announce-tls-port cluster-config-file cluster-enabled cluster-port \
     cluster-replica-no-failover cluster-secret cluster-seeds cluster-slave-no-failover cluster-zone \
     daemonize dir engine include logfile masterauth masteruser metrics-addr port primaryauth \
     primaryuser protected-mode replica-announce-ip replicaof requirepass slave-announce-ip slaveof \
@@ -43,6 +43,8 @@ pub const RESERVED_PARAMETERS: &str = "aclfile archive-key-file archive-url avai
     printcolumn(name = "Message", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].message", priority = 1)
 )]
 #[x_kube(
+    validation = Rule::new("self.replicas > 0 || self.shards == 1")
+        .message("only a single shard can do without replicas"),
     validation = Rule::new("!self.suspended || has(self.archive)")
         .message("a suspended cluster keeps its data in its archive: set archive"),
     validation = Rule::new("!has(self.archive) || self.engine.endsWith('hybridlog') || self.engine.endsWith('lsm')")
@@ -62,9 +64,9 @@ pub struct ClusterSpec {
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 256))]
     pub shards: i32,
-    /// How many replicas each primary has.
+    /// How many replicas each primary has. With 0, the cluster is a single pod, for development.
     #[serde(default = "one")]
-    #[schemars(range(min = 1, max = 8))]
+    #[schemars(range(min = 0, max = 8))]
     pub replicas: i32,
     /// The storage engine.
     #[serde(default = "default_engine")]
@@ -96,6 +98,9 @@ pub struct ClusterSpec {
     pub archive: Option<Archive>,
     /// Serves the web studio at the service NAME-studio.
     pub studio: Option<Studio>,
+    /// Adds the service NAME-primary, which leads only to primaries.
+    #[serde(default)]
+    pub primary_service: bool,
     /// Where a new cluster gets its data.
     pub restore: Option<Restore>,
     /// Removes all pods and volumes. The data stays in the archive, and comes back from there.
@@ -209,6 +214,9 @@ pub struct ClusterStatus {
     /// Where the cluster has got its first data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
+    /// The values of spec.config that a server has refused. New pods start without them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub refused_parameters: Vec<RefusedParameter>,
     /// The folder with the archives of all servers. Each resumption begins another.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive_url: Option<String>,
@@ -231,6 +239,26 @@ pub struct ServerStatus {
     pub shard: String,
     /// One of primary, replica, witness, failed and unknown.
     pub role: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Deserialize, Serialize, JsonSchema)]
+pub struct RefusedParameter {
+    /// The name of the parameter.
+    pub name: String,
+    /// The refused value.
+    pub value: String,
+    /// The image of the server that has refused it.
+    pub image: String,
+    /// The value that stays in force. Without one, the default does.
+    pub former: Option<String>,
+}
+
+impl RefusedParameter {
+    /// Whether the spec still asks for what was refused.
+    pub fn is_in(&self, spec: &ClusterSpec) -> bool {
+        let wanted = spec.config.get(&self.name);
+        self.image == spec.image && wanted.is_some_and(|it| it.to_string() == self.value)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize, JsonSchema)]

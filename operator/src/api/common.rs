@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use k8s_openapi::api::core::v1::{EnvVar, ResourceRequirements, Toleration};
+use k8s_openapi::api::core::v1::{Affinity, EnvVar, ResourceRequirements, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::KubeSchema;
 use kube::core::{Message, Rule};
@@ -97,6 +97,8 @@ pub struct PodOptions {
     /// The labels that a machine must have.
     #[serde(default)]
     pub node_selector: BTreeMap<String, String>,
+    /// Further rules for the place of the pods, beside those of spread. Jobs follow only nodeAffinity.
+    pub affinity: Option<Affinity>,
     /// The taints that a machine may have.
     #[serde(default)]
     pub tolerations: Vec<Toleration>,
@@ -116,9 +118,29 @@ pub struct PodOptions {
     /// Further variables of the environment.
     #[serde(default)]
     pub env: Vec<EnvVar>,
+    /// Further volumes, such as a Secret with the key of an embedder. Jobs do not get them.
+    #[serde(default)]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub volumes: Vec<FurtherVolume>,
     /// The number of the user and group that run the pods and own the files. The default is 999.
     #[schemars(range(min = 1, max = 2147483647))]
     pub user_id: Option<i64>,
+}
+
+/// A volume as a pod has it, such as secret: {secretName: billing}, together with its mountPath.
+#[derive(Clone, Debug, Deserialize, Serialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct FurtherVolume {
+    /// Its name in this list.
+    #[schemars(length(max = 50), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
+    pub name: String,
+    /// The directory in which the program sees its files.
+    #[schemars(length(max = 256), regex(pattern = "^(/[^/:]+)+$"))]
+    #[x_kube(validation = Rule::new("!self.matches('^/(data|etc/ferrokit)(/|$)')").message("the operator uses /data and /etc/ferrokit itself"))]
+    pub mount_path: String,
+    /// Kubernetes checks these fields when the operator applies a StatefulSet.
+    #[serde(flatten)]
+    pub source: BTreeMap<String, serde_json::Value>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize, Serialize, JsonSchema)]

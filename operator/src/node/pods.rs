@@ -93,7 +93,13 @@ pub fn bootstrap(owner: &Owner, spec: &NodeClusterSpec, instance: &Instance) -> 
     container.mount("data", DATA_PATH, claim);
     let mut storage = spec.storage.clone();
     storage.scratch_size = None;
-    jobs::template(owner, &pod_options(spec, instance), &storage, vec![container])
+    let mut template =
+        jobs::template(owner, &pod_options(spec, instance), &storage, vec![container]);
+    // This job decides where the volume lies, and so where its node must run.
+    if let Some(affinity) = &spec.pods.affinity {
+        template["spec"]["affinity"] = json!(affinity);
+    }
+    template
 }
 
 /// Writes a backup of the cluster to [`BACKUP_PATH`].
@@ -156,6 +162,8 @@ fn add_ports(container: &mut Container) {
     let health = json!({"path": "/health", "port": METRICS_PORT.0});
     container.fields["readinessProbe"] =
         json!({"httpGet": health, "periodSeconds": 2, "timeoutSeconds": 5});
+    // Unlike /health, this answers 200 while the engine opens, and without room or a majority.
+    container.probe_liveness(json!({"httpGet": {"path": "/metrics", "port": METRICS_PORT.0}}));
 }
 
 fn add_serving_certificates(container: &mut Container, spec: &NodeClusterSpec) {

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::observation::{Observation, Server, Update};
 use super::report::Report;
-use super::{Cluster, WITNESS, pods};
+use super::{Cluster, WITNESS, parameters, pods};
 use crate::api::cluster::{Archive, ArchiveStatus, ClusterSpec, ClusterStatus, Restore};
 use crate::control::{Owner, Progress, fingerprint};
 use crate::workloads::instance::Instance;
@@ -133,10 +133,11 @@ impl Cluster<'_> {
         };
         // The credentials may not fit a former URL, so those archives are left to the user.
         self.status.archives.retain(|it| it.url.starts_with(&root(self.owner, archive)));
-        let retention = match self.spec.config.get("archive-retention") {
-            Some(seconds) => seconds.to_string().parse().context("archive-retention")?,
-            None => RETENTION_SECONDS,
-        };
+        let retention =
+            match parameters::for_new_pods(self.spec, self.status).get("archive-retention") {
+                Some(seconds) => seconds.parse().context("archive-retention")?,
+                None => RETENTION_SECONDS,
+            };
         let present = present_urls(self.status, self.observation);
         let expired =
             expired(&mut self.status.archives, &present, retention, self.observation.began);

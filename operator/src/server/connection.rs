@@ -16,11 +16,13 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::pods::{CLIENT_PORT, OPERATOR_USER, PASSWORD_KEY, operator_secret};
+use super::pods::{ADMIN_PORT, CLIENT_PORT, OPERATOR_USER, PASSWORD_KEY, operator_secret};
 use crate::api::cluster::ClusterSpec;
 use crate::control::Owner;
 
 const CONNECTING_TIME: Duration = Duration::from_secs(4);
+/// A network policy may drop what goes to the port for administration.
+const ADMIN_CONNECTING_TIME: Duration = Duration::from_secs(1);
 /// An order waits for the Raft group.
 const REPLY_TIME: Duration = Duration::from_secs(30);
 
@@ -67,7 +69,7 @@ impl Access {
     /// Takes the address from the pod, because DNS may still have that of its predecessor.
     pub async fn connect(&self, address: IpAddr, host: &str) -> Result<Connection> {
         let connecting = async {
-            let stream = TcpStream::connect((address, CLIENT_PORT.1)).await?;
+            let stream = open(address).await?;
             stream.set_nodelay(true)?;
             let Some(tls) = &self.tls else { return self.log_in(stream, false).await };
             let stream = tls.connector.connect(host.to_owned().try_into()?, stream).await?;
@@ -97,6 +99,14 @@ impl Access {
         let mut driver = JoinSet::new();
         driver.spawn(task);
         Ok(Connection { has_old_certificate, inner, _driver: driver })
+    }
+}
+
+/// An older server has only the port for clients.
+async fn open(address: IpAddr) -> std::io::Result<TcpStream> {
+    match timeout(ADMIN_CONNECTING_TIME, TcpStream::connect((address, ADMIN_PORT.1))).await {
+        Ok(Ok(stream)) => Ok(stream),
+        Ok(Err(_)) | Err(_) => TcpStream::connect((address, CLIENT_PORT.1)).await,
     }
 }
 

@@ -1,11 +1,14 @@
 //! The controller of [`FerrokitCluster`]. It observes, plans one step, and takes it.
 
 mod archives;
+mod configuring;
 mod connection;
 mod observation;
 mod parameters;
 mod plan;
 pub mod pods;
+mod primaries;
+mod probes;
 mod report;
 mod slots;
 mod steps;
@@ -85,11 +88,15 @@ struct Cluster<'c> {
 impl Cluster<'_> {
     async fn advance(&mut self, setbacks: &mut Setbacks) -> Result<Progress> {
         // These do not wait for health, since they give up no copy, and may be what heals.
+        self.label_primaries(setbacks).await;
         self.update_volumes(setbacks).await;
         let renewal = self.renew_certificates(setbacks).await;
         let users = self.update_users(setbacks).await;
         let has_users = users.is_ok();
         if let Some(progress) = setbacks.note(users).flatten() {
+            return Ok(progress);
+        }
+        if let Some(progress) = self.update_parameters(setbacks).await {
             return Ok(progress);
         }
         if let Some(step) = plan::next_step(&Goal::of(self.spec, self.status), self.observation) {
@@ -156,6 +163,7 @@ async fn apply_services(
 ) {
     let for_clients = services::for_clients(owner, CLIENT_PORT);
     setbacks.note(owner.apply::<Service>(&owner.name, for_clients).await);
+    setbacks.note(primaries::apply_service(owner, spec).await);
     setbacks.note(apply_studio_service(owner, spec).await);
     setbacks.note(services::apply_headless(owner, &[CLIENT_PORT, PEER_PORT, METRICS_PORT]).await);
     setbacks.note(services::apply_budget(owner, instances).await);

@@ -40,7 +40,7 @@ pub enum Update {
     None,
     /// Only the template of its next pod is outdated.
     Template,
-    /// Its parameters differ, and may be live.
+    /// Its parameters differ, and may be live. They are sent outside the plan.
     Parameters,
     Restart,
 }
@@ -57,7 +57,7 @@ impl Observation {
             let host = host_of(owner, &instance);
             let report = read_report(access, &instance, &host).await.map_err(|it| it.to_string());
             let template = pods::template(owner, spec, status, &instance);
-            let update = parameters::update_for(&instance, &template);
+            let update = parameters::update_for(&instance, spec, &template);
             Server { instance, host, report, update }
         };
         let began = Timestamp::now();
@@ -67,7 +67,12 @@ impl Observation {
     pub fn new(began: Timestamp, servers: Vec<Server>) -> Self {
         let reports = servers.iter().flat_map(|it| &it.report);
         // A server with an empty volume is a cluster of its own, whose map says nothing of ours.
-        let reports = reports.filter(|it| it.myself().is_some() && !it.is_alone());
+        // The only member of ours is alone too, but has the slots, or no other server beside it.
+        let is_ours = |it: &&Report| {
+            let is_single = |myself: &Member| myself.has_slots() || servers.len() == 1;
+            it.myself().is_some_and(|myself| !it.is_alone() || is_single(myself))
+        };
+        let reports = reports.filter(is_ours);
         let newest = reports.max_by_key(|it| (it.number("cluster_current_epoch"), it.is_ok()));
         let members = newest.map(|it| it.members.clone()).unwrap_or_default();
         Self { began, servers, members }

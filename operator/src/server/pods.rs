@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::parameters::{self, FILE_ANNOTATION};
-use super::{WITNESS, archives, witness};
+use super::{WITNESS, archives, probes, witness};
 use crate::api::cluster::{Archive, ClusterSpec, ClusterStatus};
 use crate::api::common::Storage;
 use crate::control::Owner;
@@ -13,6 +13,8 @@ use crate::workloads::services::{Port, host_of};
 use crate::workloads::template::{Container, DATA_PATH, Template, ZONE_LABEL};
 
 pub const CLIENT_PORT: Port = ("redis", 6379);
+/// Clients cannot use up its connections. No service leads to it.
+pub const ADMIN_PORT: Port = ("admin", 6380);
 pub const PEER_PORT: Port = ("cluster", 16379);
 pub const METRICS_PORT: Port = ("metrics", 9121);
 pub const STUDIO_PORT: Port = ("studio", 8001);
@@ -23,8 +25,8 @@ pub const PASSWORD_KEY: &str = "password";
 pub const USERS_KEY: &str = "users.acl";
 
 pub const CERTIFICATE_PATH: &str = "/etc/ferrokit/tls/tls.crt";
-const KEY_PATH: &str = "/etc/ferrokit/tls/tls.key";
-const AUTHORITY_PATH: &str = "/etc/ferrokit/tls/ca.crt";
+pub const KEY_PATH: &str = "/etc/ferrokit/tls/tls.key";
+pub const AUTHORITY_PATH: &str = "/etc/ferrokit/tls/ca.crt";
 
 const WITNESS_ENGINE: &str = "lsm:./db?memory=16MiB";
 const WITNESS_SIZE: &str = "1Gi";
@@ -53,7 +55,7 @@ pub fn template(
 ) -> Template {
     let is_witness = instance.group == WITNESS;
     let mut container = server(owner, spec, &host_of(owner, instance));
-    add_probes(&mut container, spec, is_witness);
+    probes::add(&mut container, spec, is_witness);
     if is_witness {
         container.add_args(&["--engine", WITNESS_ENGINE, "--io-threads", "1"]);
         container.fields["resources"] = json!({
@@ -69,10 +71,11 @@ pub fn template(
         add_archive_access(&mut container, archive);
     }
     let mut template = Template::new(owner, instance, &spec.pods, container);
-    template.live_annotations.insert(FILE_ANNOTATION, parameters::file(spec));
+    let file = parameters::file(&parameters::for_new_pods(spec, status));
+    template.live_annotations.insert(FILE_ANNOTATION, file);
     if is_witness {
         template.hide_from_clients();
-        template.prefer_distance_from(owner, witness::AVOIDED_GROUP);
+        template.prefer_distance_from(owner, &spec.pods, witness::AVOIDED_GROUP);
     }
     template
 }
@@ -133,7 +136,12 @@ fn server(owner: &Owner, spec: &ClusterSpec, host: &str) -> Container {
     }
     container.env_from_field("ZONE", &format!("metadata.labels['{ZONE_LABEL}']"));
     container.env_from_field("MACHINE", "spec.nodeName");
-    [CLIENT_PORT, PEER_PORT, METRICS_PORT].into_iter().for_each(|port| container.expose(port));
+    // An older server ignores the variable, but would refuse the argument.
+    container
+        .push("env", json!({"name": "FERROKIT_ADMIN_PORT", "value": ADMIN_PORT.1.to_string()}));
+    [CLIENT_PORT, ADMIN_PORT, PEER_PORT, METRICS_PORT]
+        .into_iter()
+        .for_each(|port| container.expose(port));
     if let Some(tls) = &spec.tls {
         add_certificates(&mut container, &tls.secret_name);
         container.add_args(&["--port", "0", "--tls-port", &CLIENT_PORT.1.to_string()]);
@@ -141,34 +149,6 @@ fn server(owner: &Owner, spec: &ClusterSpec, host: &str) -> Container {
         container.add_args(&["--tls-auth-clients", if tls.auth_clients { "yes" } else { "no" }]);
     }
     container
-}
-
-fn add_probes(container: &mut Container, spec: &ClusterSpec, is_witness: bool) {
-    let mut client = format!("ferrokit-server cli --user {OPERATOR_USER}");
-    if spec.tls.is_some() {
-        client +=
-            &format!(" --tls --cacert {AUTHORITY_PATH} --cert {CERTIFICATE_PATH} --key {KEY_PATH}");
-    }
-    let pattern = "*cluster_state:ok*cluster_my_shard_ready:1*";
-    let mut check = format!("case `{client} cluster info` in {pattern}) ;; *) exit 1; esac");
-    if !is_witness {
-        // A server without a role is about to copy a shard, and would answer LOADING meanwhile.
-        let questions = r"info replication\ncluster nodes\n";
-        let role = "role:slave|connected_slaves:[1-9]|myself.* connected [0-9]";
-        check = format!("printf '{questions}' | {client} | grep -qE '{role}' && {check}");
-    }
-    // The disruption budget must wait until this pod's shard can fail over again. As a probe of
-    // readiness, this would take a primary out of its service together with its replica.
-    container.fields["startupProbe"] = json!({
-        "exec": {"command": ["sh", "-c", check]},
-        "periodSeconds": 2,
-        "timeoutSeconds": 5,
-        // A restart would not help a pod that waits for others.
-        "failureThreshold": i32::MAX,
-    });
-    let ready = json!({"path": "/ready", "port": METRICS_PORT.0});
-    container.fields["readinessProbe"] =
-        json!({"httpGet": ready, "periodSeconds": 5, "timeoutSeconds": 5});
 }
 
 fn add_studio(container: &mut Container, spec: &ClusterSpec) {

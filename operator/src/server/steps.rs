@@ -44,7 +44,6 @@ impl Cluster<'_> {
                 self.status.shards = self.status.target_shards.take();
                 acted("Scaling", format!("the slots are spread over {} shards", self.spec.shards))
             }
-            Step::Configure(server) => self.configure(server).await,
             Step::FailOver(server) => {
                 self.order(server, &["FAILOVER"]).await?;
                 Ok(Progress::waiting("FailingOver", format!("asked that {server} take over")))
@@ -71,7 +70,7 @@ impl Cluster<'_> {
         connection.with_context(|| server.to_string())
     }
 
-    pub(super) fn template(&self, server: &Server) -> Template {
+    fn template(&self, server: &Server) -> Template {
         pods::template(self.owner, self.spec, self.status, &server.instance)
     }
 

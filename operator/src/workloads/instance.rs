@@ -8,7 +8,9 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
 use super::pod::PodState;
-use super::{GROUP_LABEL, INITIALIZED_ANNOTATION, INSTANCE_LABEL, LEAVING_ANNOTATION};
+use super::{
+    GROUP_LABEL, IMAGE_ANNOTATION, INITIALIZED_ANNOTATION, INSTANCE_LABEL, LEAVING_ANNOTATION,
+};
 use crate::control::{Owner, Progress};
 
 /// A volume, a StatefulSet of the same name, and its one pod. No name is used twice.
@@ -85,6 +87,11 @@ impl Instance {
 
     pub fn pod_annotation(&self, name: &str) -> Option<&str> {
         self.pod.as_ref()?.annotation(name)
+    }
+
+    /// A pod of an earlier operator does not tell, and most likely has the image of its spec.
+    pub fn has_image(&self, image: &str) -> bool {
+        self.pod_annotation(IMAGE_ANNOTATION).is_none_or(|it| it == image)
     }
 
     pub fn problem(&self) -> Option<&str> {

@@ -35,6 +35,10 @@ pub fn template(
     }
     let mut spec = pod_spec(options, containers);
     spec["restartPolicy"] = json!("Never");
+    // The rules among pods are about the members. They could leave no machine for a job.
+    if let Some(nodes) = options.affinity.as_ref().and_then(|it| it.node_affinity.as_ref()) {
+        spec["affinity"] = json!({"nodeAffinity": nodes});
+    }
     let mut labels = options.labels.clone();
     labels.extend(owner.labels());
     json!({"metadata": {"labels": labels, "annotations": options.annotations}, "spec": spec})

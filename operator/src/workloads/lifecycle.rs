@@ -86,7 +86,19 @@ impl Instance {
 
     /// Takes the pod out of the services for clients.
     pub async fn hide_from_clients(&self, owner: &Owner) -> Result<()> {
-        self.patch_pod(owner, json!({"metadata": {"labels": {SERVING_LABEL: "false"}}})).await
+        self.label_pod(owner, json!({SERVING_LABEL: "false"})).await
+    }
+
+    /// A null removes a label.
+    pub async fn label_pod(&self, owner: &Owner, labels: Value) -> Result<()> {
+        self.patch_pod(owner, json!({"metadata": {"labels": labels}})).await
+    }
+
+    /// Leaves the rest of the template as it is, since the pod's turn may not have come.
+    pub async fn annotate_next_pod(&self, owner: &Owner, annotations: Value) -> Result<()> {
+        let Some(set) = &self.stateful_set else { return Ok(()) };
+        let fields = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
+        owner.patch::<StatefulSet>(&self.name, &set.uid, fields).await
     }
 
     /// A null removes an annotation.

@@ -16,6 +16,8 @@ const GROUP_LABEL: &str = "ferrokit.github.io/group";
 const SERVING_LABEL: &str = "ferrokit.github.io/serves-clients";
 /// The fingerprint of all that a pod takes only at its start.
 const REVISION_ANNOTATION: &str = "ferrokit.github.io/revision";
+/// The image as the spec spells it. A webhook may have rewritten that of the container.
+const IMAGE_ANNOTATION: &str = "ferrokit.github.io/image";
 /// On a volume: its instance is being removed. That is never taken back.
 const LEAVING_ANNOTATION: &str = "ferrokit.github.io/leaving";
 /// On a volume: the uid of the resource under which it first had data. This outlives the status of a deleted resource.

@@ -14,6 +14,7 @@ const STARTING_TIME: SignedDuration = SignedDuration::from_secs(60);
 #[derive(Clone, Debug, Default)]
 pub struct PodState {
     pub uid: String,
+    pub labels: BTreeMap<String, String>,
     pub annotations: BTreeMap<String, String>,
     pub address: Option<IpAddr>,
     pub machine: Option<String>,
@@ -37,6 +38,7 @@ impl PodState {
         Self {
             is_stuck: is_pending && age > Some(STARTING_TIME),
             uid: pod.uid().unwrap_or_default(),
+            labels: pod.labels().clone(),
             annotations: pod.annotations().clone(),
             address: status.pod_ip.as_ref().and_then(|it| it.parse().ok()),
             machine: pod.spec.as_ref().and_then(|it| it.node_name.clone()),

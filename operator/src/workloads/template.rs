@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::instance::Instance;
 use super::services::Port;
-use super::{GROUP_LABEL, INSTANCE_LABEL, REVISION_ANNOTATION, SERVING_LABEL};
+use super::{GROUP_LABEL, IMAGE_ANNOTATION, INSTANCE_LABEL, REVISION_ANNOTATION, SERVING_LABEL};
 use crate::api::common::{PodOptions, Spread};
 use crate::control::{Owner, fingerprint};
 
@@ -17,6 +17,12 @@ const DEFAULT_USER_ID: i64 = 999;
 /// A pod serves so long after its deletion, until its services have stopped sending it clients.
 const DRAINING_SECONDS: u32 = 2;
 const TERMINATION_SECONDS: u32 = 60;
+/// A program is restarted when it has missed all probes for three minutes.
+const LIVENESS_PERIOD_SECONDS: u32 = 30;
+const LIVENESS_FAILURES: u32 = 6;
+pub const LIVENESS_TIMEOUT_SECONDS: u32 = 25;
+const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 /// A container, with the volumes that it needs.
 #[derive(Clone)]
@@ -55,6 +61,14 @@ impl Container {
 
     pub fn expose(&mut self, (name, port): Port) {
         self.push("ports", json!({"name": name, "containerPort": port}));
+    }
+
+    /// `probe` says only how to ask.
+    pub fn probe_liveness(&mut self, mut probe: Value) {
+        probe["periodSeconds"] = json!(LIVENESS_PERIOD_SECONDS);
+        probe["timeoutSeconds"] = json!(LIVENESS_TIMEOUT_SECONDS);
+        probe["failureThreshold"] = json!(LIVENESS_FAILURES);
+        self.fields["livenessProbe"] = probe;
     }
 
     pub fn env_from_secret(&mut self, variable: &str, secret: &str, key: &str) {
@@ -154,30 +168,40 @@ impl Template {
     ) -> Self {
         let claim = json!({"persistentVolumeClaim": {"claimName": instance.name}});
         container.mount("data", DATA_PATH, claim);
+        for volume in &options.volumes {
+            // With the prefix, no name is that of a volume of the operator.
+            container.mount(
+                &format!("further-{}", volume.name),
+                &volume.mount_path,
+                json!(volume.source),
+            );
+        }
         container.fields["lifecycle"] =
             json!({"preStop": {"sleep": {"seconds": DRAINING_SECONDS}}});
+        let mut annotations = json!(options.annotations);
+        annotations[IMAGE_ANNOTATION] = container.fields["image"].clone();
         let members = member_labels(owner);
         let group = group_labels(owner, &instance.group);
         let mut spec = pod_spec(options, vec![container]);
         spec["terminationGracePeriodSeconds"] = json!(TERMINATION_SECONDS);
-        spec["affinity"] = json!({"podAntiAffinity": anti_affinity(options.spread, &group)});
+        spec["affinity"] = affinity(options, options.spread, &group);
         spec["topologySpreadConstraints"] = even_spread(&members);
         let mut labels = options.labels.clone();
         labels.extend(group);
         labels.insert(INSTANCE_LABEL.to_owned(), instance.name.clone());
         labels.insert(SERVING_LABEL.to_owned(), true.to_string());
-        let metadata = json!({"labels": labels, "annotations": options.annotations});
+        let metadata = json!({"labels": labels, "annotations": annotations});
         Self {
             fields: json!({"metadata": metadata, "spec": spec}),
             live_annotations: BTreeMap::new(),
         }
     }
 
-    /// Replaces all other wishes for the pod's place.
-    pub fn prefer_distance_from(&mut self, owner: &Owner, group: &str) {
+    /// Replaces the operator's other wishes for the pod's place.
+    pub fn prefer_distance_from(&mut self, owner: &Owner, options: &PodOptions, group: &str) {
         let labels = group_labels(owner, group);
         let spec = &mut self.fields["spec"];
-        spec["affinity"]["podAntiAffinity"] = anti_affinity(Spread::BestEffort, &labels);
+        spec["affinity"] = affinity(options, Spread::BestEffort, &labels);
         spec["topologySpreadConstraints"] = Value::Null;
     }
 
@@ -207,7 +231,8 @@ impl Template {
     }
 }
 
-fn anti_affinity(spread: Spread, group: &BTreeMap<String, String>) -> Value {
+/// The user's rules, and those that keep the pods of a group apart.
+fn affinity(options: &PodOptions, spread: Spread, group: &BTreeMap<String, String>) -> Value {
     let term = |key: &&str| json!({"topologyKey": key, "labelSelector": {"matchLabels": group}});
     let required_count = match spread {
         Spread::BestEffort => 0,
@@ -217,10 +242,15 @@ fn anti_affinity(spread: Spread, group: &BTreeMap<String, String>) -> Value {
     let (required, preferred) = [MACHINE_LABEL, ZONE_LABEL].split_at(required_count);
     let preferred =
         preferred.iter().map(|key| json!({"weight": 100, "podAffinityTerm": term(key)}));
-    json!({
-        "requiredDuringSchedulingIgnoredDuringExecution": Value::from_iter(required.iter().map(term)),
-        "preferredDuringSchedulingIgnoredDuringExecution": Value::from_iter(preferred),
-    })
+    let mut affinity = json!(options.affinity.clone().unwrap_or_default());
+    for (list, mut terms) in
+        [(REQUIRED, Vec::from_iter(required.iter().map(term))), (PREFERRED, preferred.collect())]
+    {
+        let given = &mut affinity["podAntiAffinity"][list];
+        terms.extend(given.as_array().into_iter().flatten().cloned());
+        *given = json!(terms);
+    }
+    affinity
 }
 
 /// So that no machine or zone has the majority of the voters.
@@ -234,4 +264,20 @@ fn even_spread(members: &BTreeMap<String, String>) -> Value {
         })
     };
     json!([constraint(MACHINE_LABEL), constraint(ZONE_LABEL)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_affinity_of_the_spec_adds_to_the_spread() {
+        let nodes = json!({REQUIRED: {"nodeSelectorTerms": []}});
+        let given = json!({"nodeAffinity": nodes, "podAntiAffinity": {REQUIRED: [{"topologyKey": "rack"}]}});
+        let options = serde_json::from_value(json!({"affinity": given})).unwrap();
+        let affinity = affinity(&options, Spread::Machines, &BTreeMap::new());
+        let keys = affinity["podAntiAffinity"][REQUIRED].as_array().unwrap().iter();
+        assert_eq!(Vec::from_iter(keys.map(|it| &it["topologyKey"])), [MACHINE_LABEL, "rack"]);
+        assert_eq!(affinity["nodeAffinity"], nodes);
+    }
 }

@@ -94,13 +94,21 @@ impl<'o> Plan<'o> {
     pub(super) fn join(&self) -> Option<Step<'o>> {
         let mut newcomers =
             self.staying().filter(|it| is_alone(it) && self.observation.member_at(it).is_none());
-        let may_found = self.is_unfounded() && self.leaving().all(|it| it.instance.pod.is_none());
         let contact = match self.observation.contact() {
             Some(member) if self.hears_majority() => member,
-            None if may_found => newcomers.next()?,
+            None if self.may_found() => newcomers.next()?,
             _ => return None,
         };
         Some(Step::Join { server: newcomers.next()?, host: &contact.host })
+    }
+
+    /// A single server has nobody to meet. It counts as the cluster once no other one is left.
+    pub(super) fn found_alone(&self) -> Option<Step<'o>> {
+        self.remove_leaving().filter(|_| self.goal.replicas == 0 && self.may_found())
+    }
+
+    fn may_found(&self) -> bool {
+        self.is_unfounded() && self.leaving().all(|it| it.instance.pod.is_none())
     }
 
     pub(super) fn follow(&self) -> Option<Step<'o>> {

@@ -21,7 +21,7 @@ impl<'o> Plan<'o> {
         }
         // A restore gives slots to every primary, and may need the new image or parameters.
         let preparation = self.remove_leaving().or_else(|| self.retire_surplus());
-        let preparation = preparation.or_else(|| self.configure()).or_else(|| self.restart());
+        let preparation = preparation.or_else(|| self.restart());
         if preparation.is_some() {
             return preparation;
         }
@@ -147,11 +147,6 @@ impl<'o> Plan<'o> {
                 self.sizes.contains_key(&server.instance.group) && member.primary.is_some();
             (is_replaced || !is_in_use).then_some(Step::Forget(member))
         })
-    }
-
-    pub(super) fn configure(&self) -> Option<Step<'o>> {
-        let outdated = self.needed().filter(|it| it.update == Update::Parameters);
-        outdated.min_by_key(|it| self.is_primary_with_slots(it)).map(Step::Configure)
     }
 
     pub(super) fn restart(&self) -> Option<Step<'o>> {

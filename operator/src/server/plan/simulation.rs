@@ -74,11 +74,18 @@ fn check_end(world: &mut World) {
 }
 
 fn change_spec(world: &mut World, random: &mut Random) {
-    match random.below(12) {
-        0..4 => world.goal.shards = random.size(),
+    match random.below(13) {
+        0..4 => {
+            world.goal.shards = random.size();
+            world.goal.replicas = world.goal.replicas.max(1);
+        }
         4..7 => world.goal.replicas = random.size(),
         7..10 => world.revision.image = random.below(BAD_IMAGE + 1),
         10 => world.revision.parameters += 1,
+        11 => {
+            world.goal.shards = 1;
+            world.goal.replicas = 0;
+        }
         _ => world.recreate(),
     }
     world.log.push(format!("! {:?} {:?}", world.goal, world.revision));

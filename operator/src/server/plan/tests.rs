@@ -70,14 +70,44 @@ fn an_upgrade_takes_the_replicas_first_and_each_primary_after_a_planned_failover
 }
 
 #[test]
-fn a_live_parameter_reaches_the_primary_last_and_restarts_nothing() {
+fn a_live_parameter_restarts_nothing() {
     let mut world = World::running(1, 1);
     world.revision.parameters = 1;
-    world.run_through("Configure");
-    world.run_through("Configure");
-    assert_eq!(world.primary("0").revision.parameters, 0);
     world.finish();
     assert_eq!(world.taken("Restart FailOver"), "");
+}
+
+#[test]
+fn a_single_pod_is_created_or_restored_and_upgraded() {
+    for restores in [false, true] {
+        let mut world = World::new(1, 0);
+        world.goal.restores = restores;
+        world.finish();
+        world.revision.image = 1;
+        world.finish();
+        world.recreate();
+        world.finish();
+        assert_eq!(world.taken("Create Join Restart"), "Create Restart");
+    }
+}
+
+#[test]
+fn a_single_pod_grows_into_a_cluster_and_shrinks_again() {
+    let mut world = World::running(1, 0);
+    for (shards, replicas) in [(1, 1), (1, 0), (3, 1), (1, 0)] {
+        world.goal.shards = shards;
+        world.goal.replicas = replicas;
+        world.finish();
+    }
+}
+
+#[test]
+fn a_single_pod_hands_its_keys_to_a_new_volume_but_does_not_begin_again_without_them() {
+    let mut world = World::running(1, 0);
+    world.primary("0").delete_volume();
+    world.finish();
+    world.primary("0").lose_volume();
+    world.stops_at("slots have no owner");
 }
 
 #[test]

@@ -40,6 +40,10 @@ impl World {
 
     /// An operator that `dies` does only the first part of its step, and stores no status.
     pub fn reconcile(&mut self, dies: bool) -> String {
+        // Live parameters go to the servers outside the plan.
+        for node in self.nodes.iter_mut().filter(|it| it.is_up()) {
+            node.revision.parameters = self.revision.parameters;
+        }
         let observation = self.observe();
         let goal = self.goal.clone();
         for volume in self.nodes.iter_mut().flat_map(|it| &mut it.volume) {
@@ -70,7 +74,10 @@ impl World {
                 require(self.node(&server.host).keys.is_empty(), "it keeps keys")?;
                 self.order(server, |map, id| map.replicate(id, &primary.id))?;
             }
-            Step::Restore(_) => self.is_restoring = true,
+            Step::Restore(server) => {
+                self.found_at(&server.host);
+                self.is_restoring = true;
+            }
             Step::Assign(gains) => gains.iter().take(parts).try_for_each(|it| self.assign(it))?,
             Step::Initialize => self.goal.is_initialized = true,
             Step::BeginSpreading => self.goal.target_shards = Some(self.goal.shards),
@@ -81,7 +88,6 @@ impl World {
             }
             Step::CancelMoves => self.order(contact?, |map, _| map.cancel_moves())?,
             Step::EndSpreading => self.goal.spread_shards = self.goal.target_shards.take(),
-            Step::Configure(server) => self.node(&server.host).revision = self.revision,
             Step::FailOver(server) => self.order(server, Map::fail_over)?,
             Step::Restart(server) if dies => self.start(server),
             Step::Restart(server) => {
@@ -124,12 +130,23 @@ impl World {
         self.node(&server.host).template = Some(self.revision);
     }
 
+    /// The map of a server that is alone becomes that of the cluster.
+    fn found_at(&mut self, host: &str) {
+        if self.node(host).view.is_none() {
+            // A server whose restore has begun is still alone, until it has slots.
+            for node in &mut self.nodes {
+                node.view.take_if(|map| map.members.len() == 1 && map.assigned_count() == 0);
+            }
+            self.check_founding();
+            let founder = self.node(host).as_newcomer();
+            self.map = Map { members: vec![founder.clone()], ..Map::default() };
+            self.send_map(&founder.id);
+        }
+    }
+
     fn join(&mut self, server: &Server, host: &str) -> Outcome {
         let contact = self.node(host).as_newcomer();
-        if self.node(host).view.is_none() {
-            self.check_founding();
-            self.map = Map { members: vec![contact.clone()], ..Map::default() };
-        }
+        self.found_at(host);
         require(self.map.members.iter().all(|it| it.host != server.host), "its address is taken")?;
         require(self.has_majority(), "no majority")?;
         let newcomer = self.node(&server.host).as_newcomer();
@@ -140,6 +157,7 @@ impl World {
     }
 
     fn assign(&mut self, gain: &Gain<'_>) -> Outcome {
+        self.found_at(&gain.server.host);
         let is_free = self.map.members.iter().all(|it| without(&it.slots, &gain.slots) == it.slots);
         require(is_free, "a slot is busy")?;
         self.order(gain.server, |map, id| map.require_primary(id))?;
@@ -157,7 +175,6 @@ fn describe(step: &Step<'_>) -> String {
         Step::Move(_) => "Move".into(),
         Step::Join { server, .. } => format!("Join {}", server.host),
         Step::Follow { server, primary } => format!("Follow {} {}", server.host, primary.host),
-        Step::Configure(server) => format!("Configure {}", server.host),
         Step::FailOver(server) => format!("FailOver {}", server.host),
         Step::Restart(server) => format!("Restart {}", server.host),
         Step::Retire { server, .. } => format!("Retire {}", server.host),

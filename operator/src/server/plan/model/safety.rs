@@ -15,25 +15,37 @@ impl World {
             Step::Restore(_) | Step::Assign(_) => {
                 assert!(self.map.assigned_count() < SLOT_COUNT, "a cluster with data is filled");
             }
-            Step::Restart(server) if node(&server.host).runs() => {
+            Step::Restart(server) if node(&server.host).runs() && !self.is_abandoned() => {
                 self.check_restart(node(&server.host))
             }
             Step::Forget(member) => {
                 assert!(!member.has_slots(), "a shard is given up");
-                self.holder(&member.id).inspect(|it| self.check_copies_beside(it));
+                self.holder(&member.id)
+                    .filter(|it| !self.is_lost(&it.id))
+                    .inspect(|it| self.check_copies_beside(it));
                 self.check_replacement(&member.id);
             }
             Step::DeleteVolume(server) => {
-                assert!(self.map.member(&node(&server.host).id).is_none(), "a member is deleted");
+                let is_member = self.map.member(&node(&server.host).id).is_some();
+                assert!(!is_member || self.is_abandoned(), "a member is deleted");
                 self.check_copies_beside(node(&server.host));
             }
             _ => {}
         }
     }
 
+    /// Whether the cluster has lost all members before it had slots, so that another may begin.
+    fn is_abandoned(&self) -> bool {
+        self.map.assigned_count() == 0 && self.map.members.iter().all(|it| !self.is_up(&it.id))
+    }
+
     fn check_restart(&self, node: &Node) {
         let has_slots = self.map.member(&node.id).is_some_and(Member::has_slots);
-        assert!(!has_slots || !self.goal.is_initialized, "a primary restarts without a failover");
+        let is_single = self.map.members.len() == 1 && self.goal.replicas == 0;
+        assert!(
+            !has_slots || !self.goal.is_initialized || is_single,
+            "a primary restarts without a failover"
+        );
         for member in &self.map.members {
             assert!(self.is_up(&member.id), "a restart while {} is down", member.id);
             assert!(self.map.is_caught_up(&member.id), "a restart while a replica catches up");
@@ -46,7 +58,11 @@ impl World {
             self.holder(id).is_some_and(|it| without(&primary.slots, &it.keys).is_empty())
         };
         let has_other = self.map.replicas_of(&primary.id).any(|it| it.id != id && has_copy(&it.id));
-        assert!(has_other || !self.can_take_over(id), "the last good replica is forgotten");
+        let is_wanted = self.goal.replicas > 0;
+        assert!(
+            has_other || !is_wanted || !self.can_take_over(id),
+            "the last good replica is forgotten"
+        );
     }
 
     fn check_copies_beside(&self, node: &Node) {
