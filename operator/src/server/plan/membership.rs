@@ -1,6 +1,6 @@
 //! The rules that bring servers into the cluster, and clear dead ones away.
 
-use super::{Plan, Step};
+use super::{Plan, Step, is_in_sync};
 use crate::server::observation::{Server, Update};
 use crate::server::report::{Member, Report};
 
@@ -50,9 +50,14 @@ impl<'o> Plan<'o> {
 
     /// The new spec may be the one that repairs a pod. Until it is seen to work, only one pod tries it.
     pub(super) fn restart_broken(&self) -> Option<Step<'o>> {
-        let is_broken =
-            |server: &Server| server.instance.pod.as_ref().is_none_or(|it| it.is_broken());
-        let broken = self.to_run().find(|it| is_broken(it) && it.update != Update::None)?;
+        let is_due = |server: &&Server| match &server.instance.pod {
+            Some(pod) if pod.is_terminating => false,
+            Some(pod) if !pod.is_broken() => {
+                server.update == Update::Restart && self.is_spared(server)
+            }
+            _ => server.update != Update::None,
+        };
+        let broken = self.to_run().find(is_due)?;
         let updated = || self.needed().filter(|it| it.update == Update::None);
         // Much of the spec does not apply to the witness.
         let is_proven = updated().any(|it| it.report.is_ok() && !it.is_witness());
@@ -60,6 +65,19 @@ impl<'o> Plan<'o> {
         let is_on_trial =
             updated().any(|it| it.report.is_err()) || pods.any(|it| it.is_terminating);
         (is_proven || !is_on_trial).then_some(Step::Restart(broken))
+    }
+
+    /// Whether a server runs, but has no working copy, and the cluster can do without its vote.
+    fn is_spared(&self, server: &Server) -> bool {
+        let member = self.observation.member_at(server);
+        let Ok(report) = &server.report else {
+            let is_given_up = member.is_none_or(|it| it.is_failed && !it.has_slots());
+            return is_given_up && self.hears_majority();
+        };
+        let is_replica = member.is_some_and(|it| it.primary.is_some()) && report.myself() == member;
+        let mut members = self.observation.members.iter();
+        let has_spare_vote = members.len() > 2 && members.all(|it| !it.is_failed);
+        is_replica && !is_in_sync(server) && has_spare_vote && self.obstacle_of_cluster().is_none()
     }
 
     /// The cluster may need the vote or the keys of a leaving server, until it has forgotten it.

@@ -126,9 +126,25 @@ fn changes_stop_while_a_server_is_silent() {
     world.revision.image = 1;
     world.goal.shards = 2;
     world.stops_at("does not answer");
-    assert_eq!(world.taken("Restart FailOver Move Retire Forget"), "");
+    assert_eq!(world.taken("FailOver Move Retire Forget"), "");
+    let mut working = world.nodes.iter().filter(|it| !it.is_cut_off && it.group != WITNESS);
+    assert!(working.all(|it| it.revision.image == 0));
     world.replica("2").is_cut_off = false;
     world.finish();
+}
+
+#[test]
+fn a_change_reaches_a_silent_or_lagging_replica_which_it_may_heal_but_no_other_server() {
+    for fault in [|it: &mut Node| it.is_cut_off = true, |it: &mut Node| it.lacks_room = true] {
+        let mut world = World::running(1, 1);
+        fault(world.replica("0"));
+        world.replica("0").delete_pod();
+        assert_ne!(world.settle(), DONE);
+        world.revision.image = 1;
+        assert_ne!(world.settle(), DONE);
+        assert_eq!(world.taken("Restart"), "Restart");
+        assert_eq!(world.replica("0").revision.image, 1);
+    }
 }
 
 #[test]

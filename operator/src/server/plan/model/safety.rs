@@ -12,11 +12,15 @@ impl World {
     pub(super) fn check_step(&self, step: &Step<'_>) {
         let node = |host: &str| self.nodes.iter().find(|it| it.name == host).unwrap();
         match step {
-            Step::Restore(_) | Step::Assign(_) => {
+            Step::Restore(_) | Step::Assign(_) if !self.is_abandoned() => {
                 assert!(self.map.assigned_count() < SLOT_COUNT, "a cluster with data is filled");
             }
-            Step::Restart(server) if node(&server.host).runs() && !self.is_abandoned() => {
+            Step::Restart(server) if node(&server.host).is_up() && !self.is_abandoned() => {
                 self.check_restart(node(&server.host))
+            }
+            Step::Restart(server) if node(&server.host).runs() && self.goal.is_initialized => {
+                let member = self.map.member(&node(&server.host).id);
+                assert!(member.is_none_or(|it| !it.has_slots()), "a silent primary restarts");
             }
             Step::Forget(member) => {
                 assert!(!member.has_slots(), "a shard is given up");
@@ -34,9 +38,11 @@ impl World {
         }
     }
 
-    /// Whether the cluster has lost all members before it had slots, so that another may begin.
+    /// Whether the cluster has ended before it admitted clients, so that another may begin.
     fn is_abandoned(&self) -> bool {
-        self.map.assigned_count() == 0 && self.map.members.iter().all(|it| !self.is_up(&it.id))
+        let members = || self.map.members.iter();
+        let is_unused = self.map.assigned_count() == 0 && members().all(|it| !self.is_up(&it.id));
+        is_unused || !self.goal.is_initialized && members().all(|it| self.is_lost(&it.id))
     }
 
     fn check_restart(&self, node: &Node) {
@@ -46,9 +52,12 @@ impl World {
             !has_slots || !self.goal.is_initialized || is_single,
             "a primary restarts without a failover"
         );
+        let is_replica = self.map.member(&node.id).is_some_and(|it| it.primary.is_some());
+        let is_lagging = is_replica && !(node.has_lease && self.map.candidates.contains(&node.id));
         for member in &self.map.members {
             assert!(self.is_up(&member.id), "a restart while {} is down", member.id);
-            assert!(self.map.is_caught_up(&member.id), "a restart while a replica catches up");
+            let is_caught_up = self.map.is_caught_up(&member.id);
+            assert!(is_caught_up || is_lagging, "a restart while another replica catches up");
         }
     }
 
