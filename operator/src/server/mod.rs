@@ -128,8 +128,8 @@ impl Cluster<'_> {
         for server in &self.observation.servers {
             let instance = &server.instance;
             let storage = pods::storage_of(self.spec, &instance.group);
-            setbacks
-                .note(instance.update_volume(self.owner, &storage, self.status.initialized).await);
+            let updated = instance.update_volume(self.owner, &storage, self.status.initialized);
+            setbacks.note(updated.await);
         }
     }
 

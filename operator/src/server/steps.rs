@@ -146,7 +146,9 @@ impl Cluster<'_> {
     async fn initialize(&mut self) -> Result<Progress> {
         self.end_restore().await?;
         // A resumed cluster is the original. Of any other restore, only its owner knows that.
-        let detached = self.observation.reports().find(|(_, it)| it.number("detached") > 0);
+        let reports = self.observation.reports();
+        let mut primaries = reports.filter(|(_, it)| it.myself().is_some_and(Member::has_slots));
+        let detached = primaries.find(|(_, it)| it.number("detached") > 0);
         if let Some((server, _)) = detached.filter(|_| self.status.suspension.is_some()) {
             let reply = self.connect(server).await?.run(&["ATTACH"]).await;
             reply.with_context(|| format!("ATTACH on {server}"))?;

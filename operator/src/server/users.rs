@@ -38,7 +38,10 @@ impl Cluster<'_> {
         let file = users_file::write(&users);
         let secret = json!({"data": {USERS_KEY: ByteString(file.clone().into_bytes())}});
         let stored = self.owner.apply::<Secret>(&users_secret(self.owner), secret).await;
-        let mark = |report: &Report| fingerprint(&format!("{}{file}", report.text("run_id")));
+        // A restore brings the users of its tenants along, so the users are sent again after it.
+        let phase = if self.status.initialized { "" } else { "filling" };
+        let mark =
+            |report: &Report| fingerprint(&format!("{}{phase}{file}", report.text("run_id")));
         let mut outdated = Vec::from_iter(
             self.observation.answering().map(|(server, report)| (server, mark(report))),
         );

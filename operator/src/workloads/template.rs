@@ -170,11 +170,8 @@ impl Template {
         container.mount("data", DATA_PATH, claim);
         for volume in &options.volumes {
             // With the prefix, no name is that of a volume of the operator.
-            container.mount(
-                &format!("further-{}", volume.name),
-                &volume.mount_path,
-                json!(volume.source),
-            );
+            let name = format!("further-{}", volume.name);
+            container.mount(&name, &volume.mount_path, json!(volume.source));
         }
         container.fields["lifecycle"] =
             json!({"preStop": {"sleep": {"seconds": DRAINING_SECONDS}}});
@@ -243,9 +240,8 @@ fn affinity(options: &PodOptions, spread: Spread, group: &BTreeMap<String, Strin
     let preferred =
         preferred.iter().map(|key| json!({"weight": 100, "podAffinityTerm": term(key)}));
     let mut affinity = json!(options.affinity.clone().unwrap_or_default());
-    for (list, mut terms) in
-        [(REQUIRED, Vec::from_iter(required.iter().map(term))), (PREFERRED, preferred.collect())]
-    {
+    let required = Vec::from_iter(required.iter().map(term));
+    for (list, mut terms) in [(REQUIRED, required), (PREFERRED, preferred.collect())] {
         let given = &mut affinity["podAntiAffinity"][list];
         terms.extend(given.as_array().into_iter().flatten().cloned());
         *given = json!(terms);
