@@ -19,6 +19,8 @@ RELEASE = "ferrokit-operator"
 PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
 LEASE = f"/apis/coordination.k8s.io/v1/namespaces/{NAMESPACE}/leases/{RELEASE}"
 IMAGE = "ferrokit-operator:v1"
+OLD_TAG = "v0"
+OLD_IMAGE = f"ferrokit-operator:{OLD_TAG}"
 LIFETIME_SECONDS = (1, 30)
 
 

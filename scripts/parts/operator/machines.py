@@ -81,6 +81,8 @@ def change_replicas(cluster: Resource, ledger: Ledger) -> None:
 def with_retained_volumes(cluster: Resource, ledger: Ledger) -> None:
     cluster.delete()
     cluster.create(SMALLEST_CLUSTER | {"restore": {"backup": {"name": "must-not-be-used"}}})
+    cluster.await_condition("Stalled", "nothing is restored")
+    cluster.change(restore=None)
     cluster.await_ready()
     with ledger.planned("a new resource continues with the volumes of a deleted one"):
         expect(len(cluster.parts("persistentvolumeclaims")) == 3, "there are further volumes")

@@ -82,8 +82,9 @@ def delete_secrets(cluster: Resource, ledger: Ledger) -> None:
 def come_back_with_a_wrong_rule(cluster: Resource, ledger: Ledger) -> None:
     cluster.delete()
     cluster.create(SMALLEST_CLUSTER | {"users": [{"name": "app", "rules": "+nonsense"}]})
-    cluster.await_condition("Stalled", "users.acl")
+    cluster.await_condition("Stalled", "nonsense")
+    cluster.await_condition("Available")
     cluster.change(users=[])
     cluster.await_ready()
     Client(cluster).expect_all(ledger.confirmed)
-    passed("a wrong rule that keeps all servers from starting can be corrected")
+    passed("a wrong rule keeps no server from starting, and can be corrected")

@@ -99,9 +99,11 @@ def take_volumes_over(ledger: Ledger) -> None:
     cluster.delete()
     wait_until(lambda: not cluster.pods(), "the pods are gone", STEP_SECONDS, pause=1)
     cluster.create(SMALL | {"restore": RESTORE, "pods": {"spread": "BestEffort"}})
+    cluster.await_condition("Stalled", "nothing is restored from the backup none")
+    cluster.change(restore=None)
     expect_shape(ledger, ZONES)
     ledger.expect_all()
-    passed("a new resource takes the retained volumes over, and restores nothing into them")
+    passed("a new resource takes the retained volumes over, and says that it restores nothing into them")
 
 
 def lose_the_majority(ledger: Ledger) -> None:

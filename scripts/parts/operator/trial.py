@@ -11,6 +11,7 @@ from parts.kubernetes.api import Object
 SERVER_IMAGES = ["ferrokit-server:v1", "ferrokit-server:v2"]
 NODE_IMAGES = ["ferrokit-node:v1", "ferrokit-node:v2"]
 SMALLEST_CLUSTER: Object = {"image": SERVER_IMAGES[0], "storage": {"size": "1Gi"}, "engineOptions": {"memory": "64MiB"}}
+NEWEST_CLUSTER: Object = SMALLEST_CLUSTER | {"image": SERVER_IMAGES[1]}
 
 
 @dataclass(frozen=True)
@@ -20,6 +21,8 @@ class Trial:
     redis_py: Path
     # The program ferrokit-node.
     node: Path
+    # The program ferrokit-operator of an earlier release.
+    old_operator: Path | None
 
 
 def in_bucket(folder: str) -> Object:
