@@ -8,6 +8,7 @@
 //! The process can run short before the pool does: its other holders grow, and its allocator keeps
 //! free pages. So a pool may have a [`Gauge`], as ClickHouse corrects its count by the resident size.
 
+use std::panic::RefUnwindSafe;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
@@ -198,6 +199,9 @@ pub struct Share {
     reserved: AtomicUsize,
     refusals: AtomicU64,
 }
+
+// No panic leaves its counters or its semaphore halfway. Each type with a reservation needs this.
+impl RefUnwindSafe for Share {}
 
 /// The right to be one of the few large operations of a share. Dropping it passes it on.
 #[derive(Debug)]

@@ -16,4 +16,5 @@ mod store;
 mod strings_as_structures;
 mod transactions;
 mod transfer;
+mod unwinding;
 mod write_path;
