@@ -64,7 +64,9 @@ pub(super) async fn keep_users(hosting: Rc<Hosting>) {
 pub(super) async fn save_users(hosting: &Hosting) -> bool {
     let server = &hosting.server;
     hosting.users.follow(server);
-    if !hosting.may_write() {
+    // After a stop there is no later chance, and a removed user would come back.
+    let is_last_chance = hosting.is_stopping.get() && !server.store().is_replica();
+    if !hosting.may_write() && !is_last_chance {
         return hosting.users.are_saved(server);
     }
     let Err(refusal) = hosting.users.save(server).await else { return true };

@@ -83,7 +83,7 @@ fn files_neither_keep_nor_remove_a_stored_user() {
     std::fs::create_dir_all(files.path()).unwrap();
     let path = format!("{}/users.acl", files.path());
     std::fs::write(&path, "").unwrap();
-    let [primary, replica] = [(); 2].map(|()| Site::new(&format!("--aclfile {path}")));
+    let [mut primary, replica] = [(); 2].map(|()| Site::new(&format!("--aclfile {path}")));
     replica.follow(&primary);
     add_tenant(&mut primary.client(), "shop", "");
     await_login(&replica, "shop secret");
@@ -92,7 +92,11 @@ fn files_neither_keep_nor_remove_a_stored_user() {
         assert!(!std::fs::read_to_string(&path).unwrap().contains("shop"));
         assert!(login(site, "shop secret").is_some());
     }
-    run(&mut primary.client(), "CLIENT PAUSE 600000 WRITE -> OK\nACL DELUSER shop -> TRYAGAIN...");
+    run(&mut primary.client(), "CLIENT PAUSE 600000 WRITE -> OK\nACL DELUSER shop -> 1");
+    primary.client().send(&request(&["SHUTDOWN", "NOSAVE", "NOW"]));
+    primary.process.take().unwrap().expect_success();
+    primary.restart();
+    assert!(login(&primary, "shop secret").is_none());
 }
 
 #[test]

@@ -193,7 +193,6 @@ fn set_user(cx: &mut Context<'_>) -> Outcome {
     if !is_name(name) {
         return Err(Refusal::text("ERR Usernames can't contain spaces or null characters"));
     }
-    check_storable(cx, name)?;
     let changed = cx.services.access.users.set(name, cx.args.from(3));
     enforce(cx, changed.map_err(|faulty| Refusal::Text(faulty.reply().into()))?);
     cx.reply.ok();
@@ -205,24 +204,10 @@ fn delete_users(cx: &mut Context<'_>) -> Outcome {
     if cx.args.from(2).any(|user| user == DEFAULT_USER) {
         return Err(Refusal::text("ERR The 'default' user cannot be removed"));
     }
-    cx.args.from(2).try_for_each(|name| check_storable(cx, name))?;
     let users = &cx.services.access.users;
     let changes: Vec<Change> = cx.args.from(2).filter_map(|name| users.remove(name)).collect();
     cx.reply.count(changes.len());
     changes.into_iter().for_each(|change| enforce(cx, change));
-    Ok(())
-}
-
-/// A failover or a stop during a pause would take the change of a stored user back.
-fn check_storable(cx: &Context<'_>, name: &[u8]) -> Outcome {
-    let services = cx.services;
-    let is_paused = services.clients.pause.check(services.monotonic()).is_some();
-    let user = services.access.users.get(name).filter(|_| is_paused);
-    if user.is_some_and(|user| permission::is_stored(services, &user)) {
-        return Err(Refusal::text(
-            "TRYAGAIN The user is stored with its tenant, and writes are paused",
-        ));
-    }
     Ok(())
 }
 
