@@ -8,7 +8,7 @@
 # docker build -f packaging/Dockerfile --build-arg PROGRAM=ferrokit-operator -t ferrokit-operator .
 ARG PROGRAM=ferrokit-server
 
-FROM rust:1-bookworm AS build
+FROM rust:1.100-bookworm AS build
 ARG PROGRAM
 WORKDIR /source
 COPY . .

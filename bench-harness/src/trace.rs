@@ -279,10 +279,8 @@ fn monitor_line(text: &[u8], recording: &mut Recording) -> std::result::Result<(
             return arguments.iter().try_for_each(|key| push(key, Recorded::Delete));
         }
         b"mset" | b"msetnx" => {
-            return arguments.chunks_exact(2).try_for_each(|pair| match pair {
-                [key, value] => push(key, Recorded::Put(value.len())),
-                _ => Ok(()),
-            });
+            let mut pairs = arguments.as_chunks().0.iter();
+            return pairs.try_for_each(|[key, value]| push(key, Recorded::Put(value.len())));
         }
         _ => {
             recording.skipped += 1;

@@ -96,3 +96,7 @@ pub use snapshot::{Snapshot, Snapshots};
 pub use stats::{Stat, Stats};
 pub use transaction::{Isolation, Savepoint, Transaction, TransactionOptions, Transactions};
 pub use url::{EngineUrl, UrlOption};
+
+// Only the benchmarks use it, and cargo would call it unused.
+#[cfg(feature = "bench")]
+use criterion as _;

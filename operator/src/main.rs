@@ -58,7 +58,7 @@ struct RunOptions {
 #[tokio::main(worker_threads = 2)]
 async fn main() -> ExitCode {
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_target(false).init();
-    _ = rustls::crypto::ring::default_provider().install_default();
+    _ = ferrokit_tls::provider().install_default();
     let outcome = match Command::parse() {
         Command::Run(options) => run(options).await,
         Command::Objects(command) => command.run().await,

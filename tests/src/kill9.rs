@@ -167,7 +167,7 @@ fn work_until_killed(open: Open, directory: &str, round: Option<u64>) {
             let engine = &*engine;
             scope.spawn(move || {
                 let stream = Stream { round, thread };
-                for number in 0.. {
+                for number in 0..u64::MAX {
                     perform(engine, stream.operation(number));
                     acknowledge(&format!("{thread} {number}"));
                 }

@@ -37,8 +37,7 @@
 //! - `FERROKIT_CASE_SECONDS`: when a case counts as hanging (default 600).
 
 #![forbid(unsafe_code)]
-#![expect(clippy::unwrap_used, reason = "a case fails by panicking")]
-#![allow(clippy::missing_panics_doc, reason = "a case fails by panicking")]
+#![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a case fails by panicking")]
 
 pub mod case;
 pub mod cases;

@@ -15,7 +15,7 @@ use crate::{
     LONGEST_VALUE_BYTES, SKIPS_EMPTY_KEYS, bounds_without_empty, failed, refuse_empty, subject,
 };
 
-pub(crate) const VERSION: &str = "3.1.13";
+pub(crate) const VERSION: &str = "3.1.14";
 
 pub(crate) const ADAPTER: Adapter = Adapter {
     name: "fjall",

@@ -27,7 +27,7 @@ use crate::{
     usize_of,
 };
 
-pub(crate) const VERSION: &str = "0.22.1";
+pub(crate) const VERSION: &str = "0.23.1";
 
 pub(crate) const ADAPTER: Adapter = Adapter {
     name: "lmdb",

@@ -30,7 +30,7 @@ use ferrokit_engine::{
 
 use crate::{LONGEST_KEY_BYTES, LONGEST_VALUE_BYTES, SKIPS, bounds, failed, subject, usize_of};
 
-pub(crate) const VERSION: &str = "4.4.0";
+pub(crate) const VERSION: &str = "5.0.1";
 
 pub(crate) const ADAPTER: Adapter =
     Adapter { name: "redb", description: "redb, a copy-on-write B-tree", skips: SKIPS, open };

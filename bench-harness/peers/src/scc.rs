@@ -11,7 +11,7 @@ use foldhash::fast::RandomState;
 
 use crate::{LONGEST_KEY_BYTES, LONGEST_VALUE_BYTES, SKIPS_OF_MAPS, subject};
 
-pub(crate) const VERSION: &str = "3.8.8";
+pub(crate) const VERSION: &str = "3.9.12";
 
 pub(crate) const ADAPTER: Adapter = Adapter {
     name: "scc",

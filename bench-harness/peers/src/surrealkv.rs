@@ -24,7 +24,7 @@ use crate::{
     subject, usize_of,
 };
 
-pub(crate) const VERSION: &str = "1.2.0";
+pub(crate) const VERSION: &str = "1.4.0";
 
 pub(crate) const ADAPTER: Adapter = Adapter {
     name: "surrealkv",

@@ -37,7 +37,7 @@ mod tests {
         let before = getrlimit(Resource::Nofile);
         raise_descriptors(1).unwrap();
         assert_eq!(getrlimit(Resource::Nofile).current, before.current, "never lowered");
-        let needed = before.maximum.map_or(4096, |maximum| maximum);
+        let needed = before.maximum.unwrap_or(4096);
         raise_descriptors(needed).unwrap();
         assert!(getrlimit(Resource::Nofile).current.is_none_or(|current| current >= needed));
         if before.maximum.is_some() {

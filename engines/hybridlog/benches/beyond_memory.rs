@@ -16,7 +16,7 @@ use ferrokit_engine::{
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine, HybridLogOptions};
 use ferrokit_storage::{Host, IoBackend};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const OS: WriteOptions = WriteOptions::with_durability(Durability::Os);
 const VALUES: usize = 4096;

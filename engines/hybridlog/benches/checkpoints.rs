@@ -15,7 +15,7 @@ use ferrokit_engine::{Durability, KeyspaceId, KvEngine, Op, WriteOptions};
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::{Host, IoBackend};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const SLOT: Duration = Duration::from_millis(100);
 const OS: WriteOptions = WriteOptions::with_durability(Durability::Os);
@@ -99,7 +99,7 @@ fn report(samples: &[Sample]) {
     let quiet = median(Some(false)).max(1);
     println!("median of a tenth of a second: {quiet} without, {} with one", median(Some(true)));
     let mut worst = u64::MAX;
-    for (second, samples) in samples.chunks_exact(10).enumerate() {
+    for (second, samples) in samples.as_chunks::<10>().0.iter().enumerate() {
         let operations: u64 = samples.iter().map(|sample| sample.operations).sum();
         let slowest = samples.iter().map(|sample| sample.operations).min().unwrap_or(0);
         let checkpointing = samples.iter().filter(|sample| sample.is_checkpointing).count();

@@ -138,10 +138,12 @@ impl Deref for Words {
 /// must exclude each other. All functions panic if `words` is too short.
 #[cfg(all(target_arch = "x86_64", target_os = "linux", not(loom), not(miri)))]
 mod by_memmove {
+    use std::ffi::c_void;
+
     use super::AtomicU64;
 
     unsafe extern "C" {
-        fn memmove(to: *mut u8, from: *const u8, len: usize) -> *mut u8;
+        fn memmove(to: *mut c_void, from: *const c_void, len: usize) -> *mut c_void;
     }
 
     /// Rust has no atomic `memmove`, and its atomic words are copied one at a time. An `asm!` block

@@ -187,10 +187,8 @@ impl ReadCache {
         let at = (position % len) as usize;
         let first = (words as u64) << ADDRESS_BITS | address.get();
         self.ring[at].store(first, Ordering::Relaxed);
-        for (word, chunk) in self.ring[at + 1..at + words].iter().zip(bytes.chunks_exact(8)) {
-            let mut whole = [0; 8];
-            whole.copy_from_slice(chunk);
-            word.store(u64::from_ne_bytes(whole), Ordering::Relaxed);
+        for (word, chunk) in self.ring[at + 1..at + words].iter().zip(bytes.as_chunks().0) {
+            word.store(u64::from_ne_bytes(*chunk), Ordering::Relaxed);
         }
         let (bucket, tag) = self.bucket_of(address);
         self.victim(bucket, tag).store(tag << POSITION_BITS | position, Ordering::Release);

@@ -122,7 +122,7 @@ impl LockedState {
     /// # Errors
     /// `Busy` if too many are open.
     pub(crate) fn open_view(self: &Arc<Self>, operation: &'static str) -> Result<ViewGuard> {
-        let counted = self.views.fetch_update(Ordering::AcqRel, Ordering::Acquire, |views| {
+        let counted = self.views.try_update(Ordering::AcqRel, Ordering::Acquire, |views| {
             (views < self.max_views).then_some(views + 1)
         });
         match counted {

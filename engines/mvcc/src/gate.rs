@@ -58,7 +58,7 @@ impl Gate {
     /// Closes the gate. It may be open again on return, unless the caller holds a stripe.
     pub(crate) async fn close(&self) {
         let begin = |state| (state % PHASES == OPEN).then_some(state + 1);
-        _ = self.state.fetch_update(SeqCst, SeqCst, begin);
+        _ = self.state.try_update(SeqCst, SeqCst, begin);
         let closing = self.state.load(SeqCst);
         if closing % PHASES == CLOSING {
             let is_empty = || self.lanes.iter().all(|lane| lane.passes.load(SeqCst) == 0);

@@ -26,7 +26,7 @@ impl Budget {
 
     fn take_block(&self) -> Result<()> {
         let take = |left: u64| left.checked_sub(BLOCK_BYTES);
-        if self.left_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
+        if self.left_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
             return Ok(());
         }
         let message = "the recovery of the store needs more memory: raise read_only_memory, or \

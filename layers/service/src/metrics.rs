@@ -176,7 +176,7 @@ impl Drop for Disconnect {
 
 async fn accept(listener: TcpListener, observed: Arc<dyn Observed>) {
     let scrapers = Rc::new(Scrapers::default());
-    for number in 0.. {
+    for number in 0..u64::MAX {
         match listener.accept().await {
             Ok((stream, _)) => {
                 scrapers.make_room().await;

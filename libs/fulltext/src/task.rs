@@ -5,8 +5,9 @@
 
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll};
+
+use ferrokit_primitives::pace::pausing_waker;
 
 /// The work of one step. A unit is about one posting, or 10 ns.
 const STEP: usize = 10_000;
@@ -26,7 +27,7 @@ impl<'a, T> Task<'a, T> {
     ///
     /// If the outcome was already returned.
     pub fn step(&mut self) -> Option<T> {
-        match self.0.as_mut().poll(&mut Context::from_waker(&STEPPER)) {
+        match self.0.as_mut().poll(&mut Context::from_waker(pausing_waker())) {
             Poll::Ready(outcome) => Some(outcome),
             Poll::Pending => None,
         }
@@ -50,14 +51,3 @@ impl<T> fmt::Debug for Task<'_, T> {
 
 /// Counts the work of a [`Task`], and ends its steps.
 pub(crate) type Pacer = ferrokit_primitives::pace::Pacer<STEP>;
-
-/// The caller steps a task without being woken. Under `Waker::noop`, a pacer would not pause.
-static STEPPER: LazyLock<Waker> = LazyLock::new(|| Arc::new(Stepper).into());
-
-struct Stepper;
-
-impl Wake for Stepper {
-    fn wake(self: Arc<Self>) {}
-
-    fn wake_by_ref(self: &Arc<Self>) {}
-}

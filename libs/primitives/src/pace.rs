@@ -1,7 +1,8 @@
 //! [`Pacer`]: pauses a long loop, so that the other tasks of its thread can run.
 
 use std::pin::Pin;
-use std::task::{Context, Poll, Waker};
+use std::sync::{Arc, LazyLock};
+use std::task::{Context, Poll, Wake, Waker};
 
 /// Counts the work of a loop, and pauses it after each `TURN` units. Every step costs `OVERHEAD`
 /// units beside its own.
@@ -35,6 +36,21 @@ impl<const TURN: usize, const OVERHEAD: usize> Pacer<TURN, OVERHEAD> {
 /// Lets the other tasks of this thread run once.
 pub async fn give_way() {
     Pause { is_due: true }.await;
+}
+
+/// For a caller that polls again without being woken. It wakes nothing, but a [`Pause`] pauses under it.
+pub fn pausing_waker() -> &'static Waker {
+    struct Stepper;
+
+    #[expect(clippy::manual_noop_waker, reason = "it must differ from `Waker::noop`")]
+    impl Wake for Stepper {
+        fn wake(self: Arc<Self>) {}
+
+        fn wake_by_ref(self: &Arc<Self>) {}
+    }
+
+    static WAKER: LazyLock<Waker> = LazyLock::new(|| Arc::new(Stepper).into());
+    &WAKER
 }
 
 /// If it is due, it wakes its task and is pending once.
@@ -98,6 +114,7 @@ mod tests {
         let wakes = Arc::new(Wakes::default());
         assert_eq!(pauses_of_a_loop(&Arc::clone(&wakes).into()), 3);
         assert_eq!(wakes.0.load(Ordering::Relaxed), 3);
+        assert_eq!(pauses_of_a_loop(pausing_waker()), 3);
         assert_eq!(pauses_of_a_loop(Waker::noop()), 0);
     }
 }

@@ -61,7 +61,7 @@ impl Webhook {
         let roots = settings.ca_file.as_deref().map(read_roots).transpose()?;
         let tls = TlsConfig::builder()
             .root_certs(roots.unwrap_or(RootCerts::PlatformVerifier))
-            .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()));
+            .unversioned_rustls_crypto_provider(Arc::new(ferrokit_tls::provider()));
         let is_encrypted = settings.url.scheme_str() == Some("https");
         let config = Agent::config_builder()
             .tls_config(tls.build())

@@ -16,3 +16,10 @@ pub mod shown;
 mod version_1;
 
 pub use recipes::{certificate_advice, with_advice};
+
+/// The cryptography of every connection. It has no post-quantum key exchange.
+#[cfg(feature = "provider")]
+#[expect(deprecated, reason = "aws-lc-rs, the successor of ring, would lengthen every build")]
+pub fn provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}

@@ -55,7 +55,7 @@ impl<'p> ServerTls<'p> {
     /// # Errors
     /// What is wrong with which part, in words.
     pub fn config(self) -> Result<ServerConfig, String> {
-        let provider = CryptoProvider { cipher_suites: self.suites, ..ring::default_provider() };
+        let provider = CryptoProvider { cipher_suites: self.suites, ..crate::provider() };
         let provider = Arc::new(provider);
         let verifier = verifier(self.clients, self.takes_version_1, &provider)?;
         let chain = certificates(self.certificate_pem).map_err(fault("the certificate"))?;

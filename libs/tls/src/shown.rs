@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use der::asn1::AnyRef;
 use der::{Decode, Reader, SliceReader, Tag, Tagged};
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use webpki::EndEntityCert;
@@ -24,7 +23,7 @@ impl Authorities {
     /// # Errors
     /// What is wrong with the text, in words.
     pub fn from_pem(pem: &[u8]) -> Result<Self, String> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(crate::provider());
         verifier(ClientCertificates::Required(pem), false, &provider).map(Self)
     }
 

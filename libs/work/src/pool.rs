@@ -271,7 +271,7 @@ impl Share {
     /// Returns false, and adds nothing, if the share would then hold more than `limit`.
     pub(crate) fn try_add(&self, purpose: Purpose, bytes: usize, limit: usize) -> bool {
         let within_limit = |total: usize| total.checked_add(bytes).filter(|it| *it <= limit);
-        if self.reserved.fetch_update(Relaxed, Relaxed, within_limit).is_err() {
+        if self.reserved.try_update(Relaxed, Relaxed, within_limit).is_err() {
             return false;
         }
         self.pool.by_purpose[purpose as usize].fetch_add(bytes, Relaxed);

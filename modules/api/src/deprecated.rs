@@ -170,7 +170,6 @@ mod tests {
     fn old_paths_warn_and_name_the_same_items() {
         #[expect(deprecated)]
         use crate::engine::Clock;
-        #[expect(deprecated)]
         use crate::engine::KeyspaceId;
         #[expect(deprecated)]
         use crate::redis::Condition;
@@ -184,7 +183,10 @@ mod tests {
 
         let _: crate::Report = |_: &Store| Vec::new();
         let _: Option<&dyn crate::env::Clock> = None::<&dyn Clock>;
-        assert_eq!(KeyspaceId(3), crate::store::KeyspaceId(3));
+        // The import of a tuple struct gives no warning, but the use of its type does.
+        #[expect(deprecated)]
+        let keyspace: KeyspaceId = KeyspaceId(3);
+        assert_eq!(keyspace, crate::store::KeyspaceId(3));
         assert_eq!(Always, crate::builtin::Condition::Always);
         let _: crate::follow::Version = Version { history: 1, position: 2 };
         assert!(glob::matches(b"a*", b"ab"));

@@ -56,7 +56,7 @@ class Trial:
 
 def npm_ci() -> list[str]:
     if not shutil.which("npm"):
-        raise Failed("needs Node.js 20 or later, with npm")
+        raise Failed("needs Node.js 26 or later, with npm")
     return ["npm", "ci", "--ignore-scripts", "--omit=optional", "--no-audit", "--no-fund"]
 
 

@@ -20,7 +20,7 @@ pub(crate) fn add_to(body: &FunctionBody<'_>) -> Result<Vec<u8>> {
     for operator in body.get_operators_reader()?.into_iter_with_offsets() {
         let (operator, offset) = operator?;
         if paths.to_here >= UNCHECKED_INSTRUCTIONS_MAX {
-            let position = offset - body.range().start;
+            let position = (offset - body.range().start) as usize;
             checked.extend_from_slice(&code[copied..position]);
             checked.extend(CHECK);
             copied = position;

@@ -63,7 +63,8 @@ impl<'m> Outline<'m> {
         let mut outline = Self::default();
         for payload in Parser::new(0).parse_all(code) {
             let payload = payload?;
-            outline.sections.extend(payload.as_section().filter(|(id, _)| *id != 0));
+            let section = payload.as_section().filter(|(id, _)| *id != 0);
+            outline.sections.extend(section.map(|(id, range)| (id, in_memory(range))));
             outline.note(payload)?;
         }
         if !outline.has_memory {
@@ -120,7 +121,7 @@ impl<'m> Outline<'m> {
             }
             Payload::ElementSection(all) => {
                 check_items(all.count(), "element segments")?;
-                check(all.range().len(), BODY_BYTES_MAX, "bytes of element segments")?;
+                check(in_memory(all.range()).len(), BODY_BYTES_MAX, "bytes of element segments")?;
             }
             Payload::DataSection(segments) => {
                 check_items(segments.count(), "data segments")?;
@@ -158,7 +159,7 @@ impl<'m> Outline<'m> {
     }
 
     fn note_body(&mut self, body: &FunctionBody<'_>) -> Result<(), InvalidModule> {
-        check(body.range().len(), BODY_BYTES_MAX, "bytes in one function")?;
+        check(body.as_bytes().len(), BODY_BYTES_MAX, "bytes in one function")?;
         for group in body.get_locals_reader()? {
             self.locals = self.locals.saturating_add(group?.0 as usize);
         }
@@ -192,6 +193,11 @@ impl<'m> Outline<'m> {
         }
         Ok(())
     }
+}
+
+/// The parser counts in 64 bits, but the whole module is in memory.
+fn in_memory(range: Range<u64>) -> Range<usize> {
+    range.start as usize..range.end as usize
 }
 
 fn check(count: usize, count_max: usize, what: &str) -> Result<(), InvalidModule> {

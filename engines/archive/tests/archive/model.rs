@@ -40,7 +40,7 @@ impl Run {
     fn entry(&self) -> (Vec<u8>, Option<UnixMillis>) {
         let value = (0..40 + self.below(900)).map(|_| self.below(256) as u8).collect();
         let expire_at = UnixMillis(self.case.now().0 + 1 + self.below(3000));
-        (value, Some(expire_at).filter(|_| self.below(3) == 0))
+        (value, (self.below(3) == 0).then_some(expire_at))
     }
 
     fn write(&mut self) {

@@ -204,7 +204,7 @@ impl Pmem for Failing {
     fn fence(&self) -> Result<()> {
         let left = self
             .fences_left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| it.checked_sub(1));
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |it| it.checked_sub(1));
         left.map(drop).map_err(|_| Error::io("pmem.fence", std::io::Error::other("planted")))
     }
     fn stream(&self, first_word: usize, values: &[u64]) {

@@ -110,8 +110,8 @@ fn checksum(bytes: &[u8], address: LogicalAddress) -> u32 {
 /// Returns a copy of a page's records, each sealed. No thread changes records of the page any more.
 pub(crate) fn seal_page(words: &[AtomicU64], page_start: LogicalAddress) -> Vec<u8> {
     let mut bytes = vec![0; words.len() * 8];
-    for (chunk, word) in bytes.chunks_exact_mut(8).zip(words) {
-        chunk.copy_from_slice(&word.load(Ordering::Acquire).to_ne_bytes());
+    for (chunk, word) in bytes.as_chunks_mut().0.iter_mut().zip(words) {
+        *chunk = word.load(Ordering::Acquire).to_ne_bytes();
     }
     let mut at = 0;
     while let Some(extent) = Extent::of(&bytes[at..]) {
@@ -194,10 +194,8 @@ pub(crate) fn parts(bytes: &[u8], page_start: LogicalAddress) -> Vec<Part<'_>> {
 
 /// Puts a page's bytes into memory again.
 pub(crate) fn load_page(bytes: &[u8], words: &[AtomicU64]) {
-    for (chunk, word) in bytes.chunks_exact(8).zip(words) {
-        let mut whole = [0; 8];
-        whole.copy_from_slice(chunk);
-        word.store(u64::from_ne_bytes(whole), Ordering::Relaxed);
+    for (chunk, word) in bytes.as_chunks().0.iter().zip(words) {
+        word.store(u64::from_ne_bytes(*chunk), Ordering::Relaxed);
     }
     // The checksums now serve as versions, which may start at any number. The end marker stops
     // scans of the page.

@@ -129,9 +129,10 @@ impl<const N: usize> Run<N> {
         let bytes = how.read(&*self.file.file, offset, len);
         let run = self.clone();
         let decode = move |bytes: Vec<u8>| {
-            let mut chunks = bytes.chunks_exact(BLOCK_BYTES as usize);
+            let mut chunks = bytes.as_chunks::<{ BLOCK_BYTES as usize }>().0.iter();
             for block in blocks {
-                add(&mut result, run.items_in(block, chunks.next().unwrap_or_default())?);
+                let chunk = chunks.next().map_or(&[][..], |chunk| chunk.as_slice());
+                add(&mut result, run.items_in(block, chunk)?);
             }
             Ok(result)
         };
@@ -270,7 +271,8 @@ impl<const N: usize> RunWriter<N> {
 
     fn flush(&mut self) -> Result<()> {
         let first = self.run.first_block + self.written_blocks;
-        for (block, bytes) in (first..).zip(self.buffer.chunks_exact_mut(BLOCK_BYTES as usize)) {
+        let blocks = self.buffer.as_chunks_mut::<{ BLOCK_BYTES as usize }>().0;
+        for (block, bytes) in (first..).zip(blocks) {
             let (sum, content) = bytes.split_at_mut(CHECKSUM_BYTES);
             sum.copy_from_slice(&self.run.file.checksum(block, content));
         }

@@ -198,7 +198,7 @@ impl PhysicalKeyspace {
     /// Corrects a guessed count that is below a known number of keys.
     pub(crate) fn raise_entries(&self, known: u64) {
         let raised = |count: u64| (count.cast_signed() < known.cast_signed()).then_some(known);
-        let _ = self.counts.0.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, raised);
+        let _ = self.counts.0.0.try_update(Ordering::Relaxed, Ordering::Relaxed, raised);
     }
 
     /// Adds what wrong guesses have taken from the count.

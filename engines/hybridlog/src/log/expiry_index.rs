@@ -74,7 +74,7 @@ impl ExpiryIndex {
             let joined = |old| {
                 Some(Zone(old).join(zone).0).filter(|new| *new != old && (may_be_empty || old != 0))
             };
-            let old = self.fresh[place].fetch_update(Ordering::AcqRel, Ordering::Acquire, joined);
+            let old = self.fresh[place].try_update(Ordering::AcqRel, Ordering::Acquire, joined);
             Zone(old.unwrap_or_else(|old| old))
         };
         if join(false) == Zone::EMPTY {

@@ -447,7 +447,7 @@ impl RecordLog {
     /// Undoes [`count_dead`](Self::count_dead) for a tombstone that became a value again.
     pub(crate) fn uncount_dead(&self, address: LogicalAddress, words: usize) {
         let page = self.page(address.page(self.page_words_log2));
-        let _ = page.dead_words.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |counted| {
+        let _ = page.dead_words.try_update(Ordering::Relaxed, Ordering::Relaxed, |counted| {
             Some(counted.saturating_sub(words as u64))
         });
     }

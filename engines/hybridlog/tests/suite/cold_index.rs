@@ -14,7 +14,7 @@ use ferrokit_storage::OpenMode;
 use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, SimMachine};
 use ferrokit_testing::effort;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::many_keys::{Modelled, key, large_index, small_index, value};
 use crate::support::{KS, MEMORY, OS, PAGE, stat};

@@ -9,7 +9,7 @@ use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine, HybridLogOptions, too
 use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, OpKind, SimMachine};
 use ferrokit_storage::{Host, OpenMode};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::common::sweep;
 use crate::support::{self, KS, OS, stat};

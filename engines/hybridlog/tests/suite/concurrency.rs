@@ -13,7 +13,7 @@ use ferrokit_engine::{
 };
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const THREADS: u64 = 4;
 

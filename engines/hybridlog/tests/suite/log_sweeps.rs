@@ -13,7 +13,7 @@ use ferrokit_storage::OpenMode;
 use ferrokit_storage::sim::CrashMode;
 use ferrokit_testing::effort;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::many_keys::{Entries, Modelled, key, large_index, small_index, value};
 use crate::support::{KS, PAGE};

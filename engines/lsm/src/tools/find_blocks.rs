@@ -113,7 +113,7 @@ fn visit_block(
             .as_ref()
             .is_none_or(|(last, newer)| compare_versions((last, *newer), (&key, sequence)).is_lt());
         if is_behind && split_stored_key(&key).is_some() {
-            let pointer = Some(block.value(&record)).filter(|_| record.is_in_value_log);
+            let pointer = record.is_in_value_log.then(|| block.value(&record));
             let files =
                 pointer.and_then(|pointer| values.open_pointer(pointer).ok()).unwrap_or_default();
             let found = Found::in_block(block, &record, &files);

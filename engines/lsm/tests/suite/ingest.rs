@@ -180,18 +180,19 @@ fn ingested_tables_go_to_the_deepest_possible_level() {
 fn an_ingest_into_level_0_does_not_stop_writers() {
     let machine = SimMachine::new(33);
     let (host, engine) = open(&machine);
-    let edges = [0_u32, 9999];
+    let edges = [0_u32, 19_999];
     for n in edges {
         host.wait(engine.put(KS, &n.to_be_bytes(), &value(n), None, &SYNCED)).unwrap();
     }
     // The memtable has some of the keys, so it is flushed first. Its table covers the whole range.
-    ingest(&host, &engine, 0..10_000).unwrap();
-    assert!(stat(&engine, "level0_files") > LsmConfig::new("").level0_stop_files as u64);
-    for n in 20_000..20_100_u32 {
+    ingest(&host, &engine, 0..20_000).unwrap();
+    let files = stat(&engine, "level0_files");
+    assert!(files > LsmConfig::new("").level0_stop_files as u64, "{files} tables");
+    for n in 30_000..30_100_u32 {
         host.wait(engine.put(KS, &n.to_be_bytes(), &value(n), None, &SYNCED)).unwrap();
     }
     assert_eq!(stat(&engine, "stopped_writes"), 0);
-    check(&host, &engine, (0..10_000).chain(20_000..20_100));
+    check(&host, &engine, (0..20_000).chain(30_000..30_100));
 }
 
 #[test]

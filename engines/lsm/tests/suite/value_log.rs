@@ -370,7 +370,7 @@ fn a_damaged_value_does_not_stop_compactions() {
     assert!(level0 < 2, "{level0} tables wait for their way down");
     for (key, value) in &model {
         let found = host.wait(engine.get(KS, &key.to_be_bytes()));
-        assert_eq!(found.ok().flatten().as_ref(), Some(value).filter(|_| !damaged.contains(key)));
+        assert_eq!(found.ok().flatten().as_ref(), (!damaged.contains(key)).then_some(value));
     }
     host.wait(engine.close()).unwrap();
 }

@@ -1,8 +1,6 @@
 //! [`Cipher`]: AES-256-GCM, with the feature `encryption`.
 
-use aes_gcm::aead::rand_core::RngCore;
-use aes_gcm::aead::{AeadInPlace, KeyInit, OsRng};
-use aes_gcm::{Aes256Gcm, Nonce, Tag};
+use aes_gcm::{AeadInOut, Aes256Gcm, KeyInit};
 use ferrokit_engine::{Error, Result};
 
 use super::keys::{AUTHENTICATION_TAG_BYTES, KEY_BYTES};
@@ -22,8 +20,9 @@ impl Cipher {
         associated: &[u8],
         bytes: &mut [u8],
     ) -> Result<[u8; AUTHENTICATION_TAG_BYTES]> {
+        let nonce = nonce.try_into().map_err(|_| Error::invalid("block.encode", "not a nonce"))?;
         self.0
-            .encrypt_in_place_detached(Nonce::from_slice(nonce), associated, bytes)
+            .encrypt_inout_detached(nonce, associated, bytes.into())
             .map(Into::into)
             .map_err(|_| Error::invalid("block.encode", "too long for AES-GCM"))
     }
@@ -36,14 +35,15 @@ impl Cipher {
         bytes: &mut [u8],
         tag: &[u8],
     ) -> Result<bool> {
-        let nonce = Nonce::from_slice(nonce);
-        Ok(self.0.decrypt_in_place_detached(nonce, associated, bytes, Tag::from_slice(tag)).is_ok())
+        let (Ok(nonce), Ok(tag)) = (nonce.try_into(), tag.try_into()) else {
+            return Ok(false);
+        };
+        Ok(self.0.decrypt_inout_detached(nonce, associated, bytes.into(), tag).is_ok())
     }
 
     /// Fills a key or a nonce from the system's source of randomness.
     pub(super) fn randomize(bytes: &mut [u8]) -> Result<()> {
-        OsRng
-            .try_fill_bytes(bytes)
+        getrandom::fill(bytes)
             .map_err(|error| Error::io("keys.random", std::io::Error::other(error.to_string())))
     }
 }

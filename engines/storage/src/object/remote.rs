@@ -67,7 +67,7 @@ impl RemoteTier {
         let url = Url::parse(location).map_err(|error| refuse(&error))?;
         let (scheme, path) = ObjectStoreScheme::parse(&url).map_err(|error| refuse(&error))?;
         // If a crypto provider is already installed, it stays in use.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = ferrokit_tls::provider().install_default();
         let retry = RetryConfig {
             max_retries: RETRIES,
             retry_timeout: RETRY_TIMEOUT,
@@ -393,7 +393,7 @@ mod tests {
                      last-modified: Wed, 21 Oct 2015 07:28:00 GMT\r\n\r\nfour";
         let (port, served) = serve(vec![slow, many, slow, taken]);
         let env = Env::system();
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = ferrokit_tls::provider().install_default();
         let builder = AmazonS3Builder::new()
             .with_endpoint(format!("http://127.0.0.1:{port}"))
             .with_allow_http(true)
@@ -418,7 +418,7 @@ mod tests {
             .with_access_key_id("id")
             .with_secret_access_key("secret")
             .with_retry(RetryConfig { max_retries: 1, ..RetryConfig::default() });
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = ferrokit_tls::provider().install_default();
         let store = Arc::new(builder.build().unwrap());
         let tier = RemoteTier::over(&Env::system(), store, Path::default(), "s3://bucket").unwrap();
         let error = tier.open("a", 10).unwrap().read_at(0, 10).wait().unwrap_err();

@@ -7,7 +7,7 @@ use ferrokit_engine::{Env, Op};
 use ferrokit_storage::testing::fs_suite::pattern;
 use ferrokit_storage::{File, Fs, OpenMode, ThreadsFs, ThreadsOptions};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::common::TempDir;
 

@@ -76,7 +76,7 @@ impl<V: Serialize + DeserializeOwned> Codec<V> for Postcard {
     }
 
     fn encode(value: &V) -> Result<Vec<u8>, CodecError> {
-        readable::<V, Self>(postcard::to_extend(value, Vec::new())?)
+        readable::<V, Self>(postcard::to_vec(value)?)
     }
 
     fn decode(bytes: &[u8]) -> Result<V, CodecError> {

@@ -86,7 +86,7 @@ fn a_timeout_ends_endless_work() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let kv = open();
     let endless = async {
-        for number in 0_u64.. {
+        for number in 0..u64::MAX {
             kv.set((number % 1000).to_be_bytes(), "v").await.unwrap();
         }
     };

@@ -94,8 +94,8 @@ impl Leader {
         let erasures = context.erasures.load(Ordering::SeqCst);
         let state = self.resolved_state(key, read).await?;
         let page = match if read.segment == 0 { state.segment } else { read.segment } {
-            0 => Some(JournalPage { through: read.until, ..JournalPage::default() })
-                .filter(|_| read.after >= state.last_timestamp),
+            0 => (read.after >= state.last_timestamp)
+                .then(|| JournalPage { through: read.until, ..JournalPage::default() }),
             segment => self.read_segment(segment, read).await?,
         };
         if context.erasures.load(Ordering::SeqCst) != erasures {

@@ -122,5 +122,5 @@ fn beyond_allowance(bytes: usize) -> usize {
 }
 
 fn add_within(counter: &AtomicUsize, amount: usize, max: usize) -> bool {
-    counter.fetch_update(Relaxed, Relaxed, |it| Some(it + amount).filter(|sum| *sum <= max)).is_ok()
+    counter.try_update(Relaxed, Relaxed, |it| Some(it + amount).filter(|sum| *sum <= max)).is_ok()
 }

@@ -40,7 +40,7 @@ fn with_tls(auth_clients: &str) -> (TestServer, Client, u16) {
 fn connect(port: u16, trusted: &str, identity: Option<&str>) -> Secured {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(trusted).unwrap()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(ferrokit_tls::provider());
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.unwrap().with_root_certificates(roots);

@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::Snapshot;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest};
 use tokio::time::{Instant, sleep};
 
 use super::groups::Groups;
@@ -15,7 +13,7 @@ use super::intake::{NO_ROOM, Occasion};
 use super::machine::Contents;
 use super::replica::{Raft, Replica};
 use super::staging::Staged;
-use super::types::{self, Vote};
+use super::types::{self, Types, Vote};
 use crate::NodeId;
 use crate::peers::transfer_time;
 use crate::wire::raft_request::Request;
@@ -100,8 +98,7 @@ impl Groups {
             Request::Introduction(_) => verdict(Verdict::Accepted),
             Request::Image(step) => Box::pin(self.receive(&replica, vote, step)).await?,
         };
-        // This version of openraft may confirm a snapshot before the vote and the entries that
-        // make it unnecessary are durable.
+        // No answer may confirm a vote or entries that are not durable.
         replica.log.flushed().await?;
         Ok(self.tell_room(&replica, response))
     }
@@ -113,11 +110,13 @@ impl Groups {
         vote: Vote,
         candidacy: Candidacy,
     ) -> Answer {
-        let request = VoteRequest {
-            vote,
-            last_log_id: candidacy.last.map(types::log_id),
-            leadership_transfer: candidacy.is_hand_over,
-        };
+        let mut request = VoteRequest::new(vote, candidacy.last.map(types::log_id));
+        if candidacy.is_hand_over {
+            // A successor stands in the term after that of the leader which chose it, and a term has one leader.
+            let own = raft.with_raft_state(|state| *state.vote_ref()).await?;
+            let is_predecessor = own.leader_id().term + 1 == vote.leader_id().term;
+            request.leadership_transfer_from = is_predecessor.then_some(own);
+        }
         let response = match candidacy.is_pre_vote {
             // openraft's lease runs out in an idle group, so the pulse protects the leader.
             true if self
@@ -180,19 +179,20 @@ fn may_take(standing: Standing, request: &Request) -> bool {
 }
 
 async fn append(raft: &Raft, vote: Vote, append: Append) -> Answer {
-    let request = AppendEntriesRequest {
+    let request = AppendEntriesRequest::<Types> {
         vote,
         prev_log_id: append.previous.map(types::log_id),
         entries: append.entries.iter().map(types::entry).collect(),
         leader_commit: append.committed.map(types::log_id),
     };
+    let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
     Ok(match raft.append_entries(request).await? {
-        AppendEntriesResponse::Success => verdict(Verdict::Accepted),
-        AppendEntriesResponse::Conflict => verdict(Verdict::Declined),
-        AppendEntriesResponse::HigherVote(vote) => {
+        Ok(matched) if matched == last => verdict(Verdict::Accepted),
+        Ok(_) => return Err("a part was appended".into()),
+        Err(AppendError::Conflict { .. }) => verdict(Verdict::Declined),
+        Err(AppendError::HigherVote(vote)) => {
             RaftResponse { vote: Some(types::stored_vote(vote)), ..verdict(Verdict::HigherVote) }
         }
-        AppendEntriesResponse::PartialSuccess(_) => return Err("a part was appended".into()),
     })
 }
 

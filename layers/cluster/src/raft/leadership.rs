@@ -79,8 +79,7 @@ impl Leadership {
     pub fn confirm(&self) -> impl Future<Output = Result<(), Deposed>> {
         compiled_once(async move {
             let started = Instant::now();
-            // Not `ensure_linearizable`: in this version of openraft it can wait for ever, for an
-            // index that a later leader has cut off.
+            // Not `ensure_linearizable`, which would also wait for entries to be applied.
             let confirmation = self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex);
             let linearizer = timeout(2 * self.lease(), confirmation).await?.map_err(|_| Deposed)?;
             if linearizer.read_log_id().committed_leader_id().term != self.0.term {
@@ -160,7 +159,7 @@ impl Leadership {
             timeout(self.lease(), trigger.transfer_leader(successor)),
             sleep(self.lease())
         );
-        // In this version of openraft, a leader whose successor fails takes no more writes.
+        // A leader whose successor fails would take no more writes, as openraft's own elections are off.
         self.resign();
         std::future::pending().await
     }

@@ -126,7 +126,7 @@ impl RaftStateMachine<Types> for StateMachine {
         while let Some((entry, responder)) = entries.try_next().await? {
             let applied = self.machine.applied().unwrap_or_default();
             let point = types::point(entry.log_id);
-            // This version of openraft may queue entries ahead of the snapshot that they follow.
+            // Entries that are queued ahead of the snapshot which they follow would leave a gap.
             if applied.point.is_none_or(|last| last.index + 1 != point.index) {
                 return Err(io::Error::other(format!(
                     "{point:?} does not follow {:?}",

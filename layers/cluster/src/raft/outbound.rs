@@ -13,8 +13,8 @@ use futures_util::{Stream, TryStreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{EmptyNode, RaftNetworkFactory, RaftNetworkV2};
@@ -44,7 +44,7 @@ const CALL_TIME: Duration = Duration::from_secs(30);
 const CATCH_UP_TIME: Duration = Duration::from_secs(20);
 const INSTALLATION_TIME: Duration = Duration::from_secs(3600);
 
-type Answers<'a> = BoxStream<'a, Result<StreamAppendResult<Types>, RPCError<Types>>>;
+type Answers<'a> = BoxStream<'a, Result<AppendResult<Types>, RPCError<Types>>>;
 
 /// What the calls to the other replicas share with the rest of this one.
 #[derive(Default)]
@@ -156,7 +156,8 @@ impl Outbound {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let last = request.last_log_id.map(types::point);
         let is_pre_vote = ballot == Ballot::PreVote;
-        let candidacy = Candidacy { last, is_pre_vote, is_hand_over: request.leadership_transfer };
+        let is_hand_over = request.leadership_transfer_from.is_some();
+        let candidacy = Candidacy { last, is_pre_vote, is_hand_over };
         let response = self.call(request.vote, Request::Candidacy(candidacy)).await;
         let response = response.map_err(unreachable)?;
         let is_granted = response.verdict() == Verdict::Accepted;
@@ -226,11 +227,12 @@ impl RaftNetworkV2<Types> for Outbound {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let purged = self.followers.purged.load(Ordering::Relaxed);
         if request.entries.first().is_some_and(|first| first.log_id.index() <= purged) {
             return Err(unreachable(io::Error::other("the follower needs an image")).into());
         }
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let previous = request.prev_log_id.map(types::point);
         let needed_bytes = request.entries.first().and_then(|_| self.needed_bytes(previous));
         let append = Append {
@@ -244,11 +246,12 @@ impl RaftNetworkV2<Types> for Outbound {
             false => self.call(request.vote, Request::Append(append)).await,
         };
         let response = response.map_err(unreachable)?;
-        Ok(match response.verdict() {
-            Verdict::Accepted => AppendEntriesResponse::Success,
-            Verdict::HigherVote => AppendEntriesResponse::HigherVote(vote_in(&response)),
-            _ => AppendEntriesResponse::Conflict,
-        })
+        match (response.verdict(), request.prev_log_id) {
+            (Verdict::Accepted, _) => Ok(Ok(last)),
+            (Verdict::HigherVote, _) => Ok(Err(AppendError::HigherVote(vote_in(&response)))),
+            (_, Some(log_id)) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+            (_, None) => Err(unreachable(io::Error::other("the first entry was declined")).into()),
+        }
     }
 
     fn stream_append<'s, S>(

@@ -57,12 +57,12 @@ pub(super) fn config(election_time: Duration) -> openraft::Config {
         // The pulse replaces heartbeats and election timers. These times remain as limits of calls.
         enable_tick: false,
         enable_heartbeat: false,
+        enable_elect: false,
         heartbeat_interval: lease_ms - 2,
         election_timeout_min: lease_ms - 1,
         election_timeout_max: lease_ms,
         enable_pre_vote: Some(true),
-        // In this version of openraft, a leader that resumes its term after a crash can give a new
-        // entry the id of one that it has sent but not synced.
+        // A leader that starts again stands for election as a follower does, after the checks of its identity.
         enable_leader_restore: Some(false),
         // A follower that returns with an older copy of its log gets the entries again. Its
         // quarantine makes that safe.
@@ -71,7 +71,7 @@ pub(super) fn config(election_time: Duration) -> openraft::Config {
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX / 2,
         install_snapshot_timeout: 24 * 3_600_000,
-        backoff: "50ms 100ms ...1s".into(),
+        backoff: Some("50ms 100ms ...1s".into()),
         ..openraft::Config::default()
     }
 }

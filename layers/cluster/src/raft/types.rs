@@ -66,7 +66,7 @@ pub(super) fn members(membership: &Membership<ReplicaId, EmptyNode>) -> Members 
     let voters = |set: &BTreeSet<_>| Voters { replicas: set.iter().copied().collect() };
     Members {
         voters: membership.get_joint_config().iter().map(voters).collect(),
-        learners: membership.learner_ids().collect(),
+        learners: membership.non_write_voter_ids().collect(),
     }
 }
 

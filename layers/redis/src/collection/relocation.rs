@@ -149,7 +149,7 @@ impl Collection<'_> {
             _ => (None, number.1),
         });
         for (number, page) in pages {
-            let bytes = Some(&page.bytes[..]).filter(|_| page.change != Change::Removed);
+            let bytes = (page.change != Change::Removed).then_some(&page.bytes[..]);
             batches.add(&mut self.db, &number.key(id), bytes).await?;
         }
         batches.write(&mut self.db).await?;

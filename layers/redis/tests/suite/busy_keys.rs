@@ -4,10 +4,11 @@ use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ferrokit_engine::{Env, KeyspaceId, Timer};
+use ferrokit_primitives::pace::pausing_waker;
 use ferrokit_redis::eviction::EvictionStep;
 use ferrokit_redis::{ClientId, End, EvictionPolicy, KeySet, Store, Tally, Transaction};
 use ferrokit_storage::Host;
@@ -15,12 +16,6 @@ use ferrokit_storage::sim::SimMachine;
 
 const FIRST: KeyspaceId = KeyspaceId(0);
 const OWNERS: KeyspaceId = KeyspaceId(17);
-
-struct Task;
-
-impl Wake for Task {
-    fn wake(self: Arc<Self>) {}
-}
 
 /// Its sleeps end when the test says so.
 #[derive(Default)]
@@ -74,8 +69,8 @@ impl Case {
 
 /// Polls a future often enough to pass its pauses. Returns its result, unless it waits.
 fn drive<T>(mut future: Pin<&mut impl Future<Output = T>>) -> Option<T> {
-    let waker = Waker::from(Arc::new(Task));
-    (0..1000).find_map(|_| match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+    let waker = pausing_waker();
+    (0..1000).find_map(|_| match future.as_mut().poll(&mut Context::from_waker(waker)) {
         Poll::Ready(done) => Some(done),
         Poll::Pending => None,
     })

@@ -160,7 +160,7 @@ impl<'a> Receiver<'a> {
             .await?;
         }
         if let Some(session) = self.primary.state().sessions.on(self.link) {
-            session.mark = Some(mark.round).filter(|_| session.is_whole);
+            session.mark = session.is_whole.then_some(mark.round);
         }
         self.primary.changed.notify_waiters();
         Ok(())

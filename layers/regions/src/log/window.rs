@@ -88,7 +88,7 @@ impl Window {
         let loose = &mut self.loose[index as usize];
         loose.place = Some(place);
         loose.len = commit.len();
-        loose.held = Some(commit).filter(|_| self.loose_bytes <= HELD_BYTES_MAX);
+        loose.held = (self.loose_bytes <= HELD_BYTES_MAX).then_some(commit);
         (place, loose.time)
     }
 

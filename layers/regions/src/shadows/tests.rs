@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ferrokit_engine::WriteBatch;
 use ferrokit_storage::sim::SimMachine;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 

@@ -10,7 +10,7 @@ use ferrokit_fulltext::{
 use ferrokit_testing::{effort, variable};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use roaring::RoaringBitmap;
 
 use crate::oracle::{FIELDS, Oracle, Text, Texts, VOCABULARY};

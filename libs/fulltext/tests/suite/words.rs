@@ -5,7 +5,7 @@ use ferrokit_fulltext::{
     StopWords, Tags, words,
 };
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::oracle::is_within;
 use crate::support::{found, found_with, index_of, merge_all, phrase, put, schema, word};

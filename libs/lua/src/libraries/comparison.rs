@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use ferrokit_testing::{effort, seed};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::ffi::{Reference, State};
 use crate::sandbox::Sandbox;
@@ -191,7 +191,7 @@ fn classes_and_sets_have_the_bytes_of_lua() {
     let members = b"a%-]^";
     for number in 0..5_usize.pow(5) {
         let set = (0..5).map(|place| members[number / 5_usize.pow(place) % 5]);
-        let pattern: Vec<u8> = [b'['].into_iter().chain(set).chain([b']']).collect();
+        let pattern: Vec<u8> = (*b"[").into_iter().chain(set).chain(*b"]").collect();
         compare([b"a%-]^&_Zb", &pattern, b"", b"0"]);
     }
 }

@@ -77,7 +77,7 @@ impl Tls {
 
     fn config(&self) -> Result<ClientConfig, Error> {
         let failed = |error: rustls::Error| Error::unavailable(format!("TLS: {error}"));
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(ferrokit_tls::provider());
         let builder = ClientConfig::builder_with_provider(provider);
         let builder = builder.with_safe_default_protocol_versions().map_err(failed)?;
         let builder = match &self.ca_file {

@@ -8,7 +8,7 @@ mod recall;
 
 use ferrokit_spill::Budget;
 use ferrokit_vectors::{Algorithm, Codec, Element, Index, Metric, Quantization, Shape};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 fn plain(dimensions: usize, metric: Metric) -> Codec {

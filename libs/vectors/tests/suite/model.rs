@@ -9,7 +9,7 @@ use ferrokit_vectors::{
     Algorithm, Codec, Index, Metric, Neighbor, Query, Saving, Search, Shape, Vector,
 };
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::{graph, numbers, plain, settle};
 

@@ -3,7 +3,7 @@
 use ferrokit_spill::Budget;
 use ferrokit_vectors::{Algorithm, Index, Metric, Query, Shape, Vector};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::{graph, numbers, plain, settle};
 

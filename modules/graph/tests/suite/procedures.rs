@@ -1,7 +1,7 @@
 //! The procedures that describe a graph, and the algorithms.
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::case::Case;
 

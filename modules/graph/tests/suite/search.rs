@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ferrokit_graph::GraphType;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::case::{Case, KEY};
 

@@ -123,7 +123,7 @@ impl Selection<'_, '_> {
     ) -> Result<Option<Vec<Bytes>>> {
         let values = self.operand(operand, current).await?;
         let Some(array) = only_array(operand, &values) else {
-            return Ok(Some(values).filter(|_| operand.is_plural()));
+            return Ok(operand.is_plural().then_some(values));
         };
         let mut elements = Vec::new();
         self.children(&Node { value: array.clone(), trail: None }, |_| true, &mut elements).await?;

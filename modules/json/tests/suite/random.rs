@@ -5,7 +5,7 @@ use ferrokit_json::{self as json, Arithmetic, Condition, Path, Value};
 use ferrokit_module::{Db, Result};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::model::{Place, Segment, Tree};
 use crate::{Case, KEY};

@@ -5,7 +5,7 @@
 
 use ferrokit_probabilistic::bloom;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::case::{Case, seeded};
 use crate::from_redis;

@@ -8,7 +8,7 @@ use ferrokit_probabilistic::top_k;
 use ferrokit_storage::sim::SimMachine;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::case::{Case, KEY, assert_rate, item, seeded};
 

@@ -111,8 +111,11 @@ fn add_index(store: &Store, index: Foreign, imported: &mut Imported) -> Result<(
 }
 
 fn import_dictionaries(mut items: Items<'_>, imported: &mut Imported) {
-    let word =
-        |items: &mut Items<'_>| Some(items.string()?.to_vec()).filter(|_| items.float().is_some());
+    let word = |items: &mut Items<'_>| {
+        let word = items.string()?.to_vec();
+        let _score = items.float()?;
+        Some(word)
+    };
     let dictionaries = items.list(|items| Some((items.text()?, items.list(word)?)));
     let Some(dictionaries): Option<Vec<(String, BTreeSet<_>)>> = dictionaries else {
         let why = "the dictionaries of search are left out, because their format is unknown";

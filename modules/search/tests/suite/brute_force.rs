@@ -2,7 +2,7 @@
 
 use ferrokit_module::geo::Position;
 use ferrokit_module::{Db, Result};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use serde_json::{Value, json};

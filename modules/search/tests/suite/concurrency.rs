@@ -1,12 +1,12 @@
 //! Queries beside writes, and beside each other.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ferrokit_module::store::{ClientId, KeyspaceId, Tally};
+use ferrokit_primitives::pace::pausing_waker;
 use ferrokit_search::{self as search, Definition, Field, Query, Search, SortBy, Source};
 
 use crate::case::{Case, INDEX, until};
@@ -40,12 +40,6 @@ fn each_writer_finds_its_last_write_and_a_changing_document_is_never_lost() {
     });
 }
 
-struct Polled;
-
-impl Wake for Polled {
-    fn wake(self: Arc<Self>) {}
-}
-
 /// It must read every document, because the field is not sortable.
 fn slow_search(timeout: Duration) -> Search {
     let mut query = Query::new("@group:{old}");
@@ -68,9 +62,9 @@ fn interleave(
     let mut tally = Tally::default();
     let mut db = case.store().db(KeyspaceId(0), ClientId(2), &mut tally);
     let mut searching = pin!(search::search(&mut db, INDEX, search));
-    let waker = Waker::from(Arc::new(Polled));
+    let waker = pausing_waker();
     loop {
-        match searching.as_mut().poll(&mut Context::from_waker(&waker)) {
+        match searching.as_mut().poll(&mut Context::from_waker(waker)) {
             Poll::Ready(hits) => return hits,
             Poll::Pending => between(),
         }

@@ -10,7 +10,7 @@ use ferrokit_module::store::Records;
 use ferrokit_search::{
     self as search, Definition, Field, Metric, Query, Search, Source, VectorOptions,
 };
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 

@@ -16,7 +16,7 @@ use ferrokit_search::{
 };
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
 use crate::brute_force::{Condition, Document, HERE, TAGS, WORDS};

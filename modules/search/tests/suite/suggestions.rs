@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ferrokit_module::builtin::RestoreOptions;
 use ferrokit_search::suggestions::{self, Completion, Suggestion};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::case::Case;
 

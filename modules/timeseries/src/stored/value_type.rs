@@ -96,7 +96,7 @@ async fn check(value: &mut ValueWriter<'_>) -> Result<()> {
 
     let open = &state.open;
     let coder = open.as_chunk().decode(state.header.settings.encoding, &mut Vec::new())?;
-    let start = Some(coder.start).filter(|_| !open.is_empty());
+    let start = (!open.is_empty()).then_some(coder.start);
     require(coder == open.coder && (start > sealed_end || coder == Coder::default()), DAMAGED)?;
     require(coder.is_followed_by_zeros(&open.buffer), DAMAGED)?;
     let end = start.map(|_| coder.end).or(sealed_end);

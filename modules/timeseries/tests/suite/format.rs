@@ -8,7 +8,7 @@ use ferrokit_timeseries::{
     Aggregator, Buckets, Change, DuplicatePolicy, Encoding, Ignore, Labels, Options, Query,
 };
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::case::{Case, sample, seeds};
 use crate::reference::are_close;

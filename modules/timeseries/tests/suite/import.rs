@@ -11,7 +11,7 @@ use ferrokit_module::types::{
     PayloadItem, PayloadReader, PayloadWriter, TypeName, ValueReader, ValueType, ValueWriter,
 };
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::case::{Case, sample, seeds};
 

@@ -9,7 +9,7 @@ use ferrokit_module::{Db, Result};
 use ferrokit_storage::sim::SimMachine;
 use ferrokit_timeseries::{self as series, Filter, Labels, Options, TimeSeries};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::case::{Case, HYBRIDLOG, LSM, seeds};
 

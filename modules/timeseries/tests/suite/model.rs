@@ -8,7 +8,7 @@ use ferrokit_timeseries::{
 };
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::case::{Case, HYBRIDLOG, LSM, seeds};
 use crate::reference::{self, Samples, are_close};
@@ -230,7 +230,7 @@ impl Run {
     fn alter(&mut self) {
         let retention = *[0, 30, 400, 2000].choose(&mut self.random).unwrap();
         let options = Options {
-            retention: Some(retention).filter(|_| self.model.rules.is_empty()),
+            retention: self.model.rules.is_empty().then_some(retention),
             chunk_size: [48, 56, 4096].choose(&mut self.random).copied(),
             ..Options::NONE
         };

@@ -6,7 +6,7 @@ use ferrokit_timeseries::{
     any_key,
 };
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::case::{Case, sample};
 

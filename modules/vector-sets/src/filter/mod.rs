@@ -131,7 +131,8 @@ impl Parser<'_> {
         let operand = if self.scanner.take(b"!") || self.scanner.take(b"not") {
             Some(Expression::Not(Box::new(self.operand(depth + 1)?)))
         } else if self.scanner.take(b"(") {
-            Some(self.expression(0, depth + 1)?).filter(|_| self.scanner.take(b")"))
+            let inner = self.expression(0, depth + 1)?;
+            self.scanner.take(b")").then_some(inner)
         } else if self.scanner.take(b".") {
             let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
             let name = self.scanner.take_while(is_name);

@@ -11,7 +11,7 @@ use ferrokit_vector_sets::{
     self as sets, AddOptions, Probe, Quantization, SearchOptions, VectorSetType,
 };
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::{Case, KEY, sparse};
 

@@ -15,7 +15,7 @@ use ferrokit_module::{Db, Module, Result};
 use ferrokit_storage::Host;
 use ferrokit_storage::sim::SimMachine;
 use ferrokit_vector_sets::{self as sets, AddOptions, Match, Probe, SearchOptions};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 const DATABASE: KeyspaceId = KeyspaceId(0);

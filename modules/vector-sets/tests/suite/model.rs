@@ -12,7 +12,7 @@ use ferrokit_storage::sim::{CrashMode, SimMachine};
 use ferrokit_vector_sets::{self as sets, AddOptions, Filter, Match, Probe, SearchOptions};
 use ferrokit_vectors::{Codec, Element, Metric, Quantization};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::{Case, DATABASE, KEY, random_vector, sparse};
 

@@ -248,7 +248,7 @@ enum Field {
 fn write_member(cx: &mut Context<'_>, mode: &Mode, view: &View, shard: &Shard, server: &Server) {
     let endpoints = Endpoints::new(&cx.services.settings, view, &cx.session.client);
     let profile = server.profile();
-    let text = |text: &str| Some(Field::Text(text.to_owned())).filter(|_| !text.is_empty());
+    let text = |text: &str| (!text.is_empty()).then(|| Field::Text(text.to_owned()));
     let port = |port: u32| (port != 0).then_some(Field::Number(port.into()));
     let role = if server.node == shard.primary { "master" } else { "replica" };
     let fields = [

@@ -244,7 +244,7 @@ impl Forwarder {
         }
         if let (Merge::Watch, Target::Slot(slot)) = (errand.merge, part.target) {
             // Earlier watches of the slot on another server are lost.
-            let at = Some(node).filter(|_| self.watched.is_none_or(|(_, at)| at == Some(node)));
+            let at = self.watched.is_none_or(|(_, at)| at == Some(node)).then_some(node);
             self.watched = Some((slot, at));
         }
     }

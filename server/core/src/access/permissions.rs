@@ -33,8 +33,8 @@ impl PasswordHash {
         if digits.len() != 2 * hash.len() {
             return Err(Fault::MalformedHash);
         }
-        for (byte, pair) in hash.iter_mut().zip(digits.chunks_exact(2)) {
-            *byte = value(pair[0])? << 4 | value(pair[1])?;
+        for (byte, &[high, low]) in hash.iter_mut().zip(digits.as_chunks().0) {
+            *byte = value(high)? << 4 | value(low)?;
         }
         Ok(Self(hash))
     }

@@ -117,7 +117,7 @@ impl ClientTable {
     pub fn join(&self, client: &Arc<Client>) -> bool {
         let one_more = |count| (count < self.limit()).then_some(count + 1);
         let has_room =
-            self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_ok();
+            self.count.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_ok();
         if has_room {
             lock(&self.shards[0]).insert(client.id, Arc::clone(client));
         }

@@ -34,7 +34,7 @@ impl Throttle {
         };
         let later = |paid_at: u64| paid_at.max(now.as_nanos() as u64).saturating_add(cost);
         let (Ok(earlier) | Err(earlier)) =
-            self.paid_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| Some(later(it)));
+            self.paid_at.try_update(Ordering::Relaxed, Ordering::Relaxed, |it| Some(later(it)));
         Duration::from_nanos(later(earlier)).saturating_sub(BURST)
     }
 

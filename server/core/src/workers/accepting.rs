@@ -100,7 +100,7 @@ pub(super) fn accept_from(listeners: Vec<Listener>, worker: &Rc<Worker>) -> Vec<
 async fn accept(acceptor: Acceptor, worker: Rc<Worker>) {
     // New connections together get the share of one existing connection.
     let mut turn = Turn::default();
-    for count in 1_u64.. {
+    for count in 1..u64::MAX {
         if count.is_multiple_of(ACCEPTS_PER_TURN) {
             next_round().await;
         }

@@ -77,7 +77,7 @@ impl Express {
     }
 
     fn count_move(&self, change: impl FnMut(isize) -> Option<isize>) -> bool {
-        self.vacancies.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change).is_ok()
+        self.vacancies.try_update(Ordering::Relaxed, Ordering::Relaxed, change).is_ok()
     }
 
     pub(super) fn report(&self, now: Duration, load: Load) {

@@ -190,7 +190,7 @@ impl Trip<'_> {
         };
         lease.has_watches = true;
         let reply = self.last_reply(&mut lease).await?;
-        watch.lease = Some(lease).filter(|_| !reply.starts_with(b"-"));
+        watch.lease = (!reply.starts_with(b"-")).then_some(lease);
         Ok(reply)
     }
 

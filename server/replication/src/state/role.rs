@@ -347,7 +347,8 @@ impl Role {
     }
 
     fn state_of(&self, order: &Order) -> Option<MutexGuard<'_, State>> {
-        Some(lock(&self.state)).filter(|_| !self.is_outdated(order))
+        let state = lock(&self.state);
+        (!self.is_outdated(order)).then_some(state)
     }
 }
 

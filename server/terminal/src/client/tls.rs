@@ -71,7 +71,7 @@ impl Tls {
 }
 
 fn trusting_the_system(own: Option<(&[u8], &[u8])>) -> Result<ClientConfig, String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(ferrokit_tls::provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .and_then(BuilderVerifierExt::with_platform_verifier)

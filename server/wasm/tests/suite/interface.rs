@@ -3,7 +3,7 @@
 use ferrokit_protocol::Protocol;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::{Guest, call, fuzzing};
 

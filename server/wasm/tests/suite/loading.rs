@@ -44,7 +44,9 @@ fn a_module_that_breaks_a_rule_is_refused() {
     expect_refusal(USUAL.as_bytes(), "binary format");
     expect_refusal(&vec![0; (2 << 20) + 1], "2097152 bytes");
     // One function with 2^32 - 1 locals.
-    expect_refusal(b"\0asm\x01\0\0\0\x0a\x0a\x01\x08\x01\xff\xff\xff\xff\x0f\x7f\x0b", "locals");
+    let declared = b"\0asm\x01\0\0\0\x01\x04\x01\x60\0\0\x03\x02\x01\0";
+    let code = b"\x0a\x0a\x01\x08\x01\xff\xff\xff\xff\x0f\x7f\x0b";
+    expect_refusal(&[&declared[..], code].concat(), "locals");
 }
 
 #[test]

@@ -293,11 +293,8 @@ impl<'s> Removal<'s> {
         };
         if let (Ok(Fate::Removed), Some(tiers)) = (&fate, &store.tiers) {
             let less = |words: u64| Some(words.saturating_sub(record.0.words));
-            let _ = tiers.garbage.expired_words.fetch_update(
-                Ordering::Relaxed,
-                Ordering::Relaxed,
-                less,
-            );
+            let _ =
+                tiers.garbage.expired_words.try_update(Ordering::Relaxed, Ordering::Relaxed, less);
         }
         match fate {
             Err(error) if is_damage(&error) => {

@@ -77,7 +77,7 @@ impl UnmetWords {
         self.0 = self.0.saturating_sub(met);
         let gone = if is_over { met + self.0 } else { met };
         let less = |words: u64| Some(words.saturating_sub(gone));
-        let _ = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        let _ = count.try_update(Ordering::Relaxed, Ordering::Relaxed, less);
         if is_over {
             self.0 = count.load(Ordering::Relaxed);
         }

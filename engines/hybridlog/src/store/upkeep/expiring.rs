@@ -82,7 +82,7 @@ impl Expiring {
     pub(crate) fn remove(&self, expire_at: u64, words: usize) -> bool {
         if let Some(count) = self.place(expire_at) {
             let less = |count: u64| Some(count.saturating_sub(words as u64));
-            let _ = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+            let _ = count.try_update(Ordering::Relaxed, Ordering::Relaxed, less);
             return true;
         }
         expire_at == 0 || expire_at >> MOMENT_BITS >= self.next.load(Ordering::Acquire)

@@ -67,7 +67,7 @@ impl ResidentCompaction {
         // The garbage that the page's own count lacks, such as from before the opening.
         let uncounted = moved.page_words.saturating_sub(store.log.dead_words_of(page));
         let less = |words: u64| Some(words.saturating_sub(uncounted));
-        let _ = tiers.garbage.dead_words.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        let _ = tiers.garbage.dead_words.0.try_update(Ordering::Relaxed, Ordering::Relaxed, less);
         if page >= tiers.paging.flushed_page() {
             let garbage = moved.page_words - moved.words;
             tiers.garbage.dropped_words.fetch_add(garbage, Ordering::Relaxed);

@@ -1,9 +1,9 @@
 //! Retries, the builder's limits, and operations that stop halfway.
 
-use std::sync::Arc;
-use std::task::{Context, Wake, Waker};
+use std::task::Context;
 
 use ferrokit::{Builder, End, EngineErrorKind, ErrorKind, RetryPolicy, blocking};
+use ferrokit_primitives::pace::pausing_waker;
 use ferrokit_storage::sim::SimMachine;
 
 use super::{INVALID, SECOND, is_pending};
@@ -15,15 +15,6 @@ fn open(configure: impl FnOnce(Builder) -> Builder) -> (blocking::Ferrokit, SimM
         configure(Builder::new("memory:").host(machine.host())).open_blocking().unwrap().into(),
         machine,
     )
-}
-
-/// Long operations pause only for a waker of their own.
-fn pausing_waker() -> Waker {
-    struct Ignored;
-    impl Wake for Ignored {
-        fn wake(self: Arc<Self>) {}
-    }
-    Waker::from(Arc::new(Ignored))
 }
 
 #[test]
@@ -115,7 +106,7 @@ fn half_an_operation_is_never_committed() {
     case.wait(kv.list("k").push_many(End::Back, many_names())).unwrap();
     let cut_short = |mut future: std::pin::Pin<Box<dyn Future<Output = ()> + '_>>| {
         (0..2).for_each(|_| {
-            assert!(future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending())
+            assert!(future.as_mut().poll(&mut Context::from_waker(waker)).is_pending())
         });
     };
     let txn = case.wait(kv.begin()).unwrap();
@@ -139,7 +130,7 @@ fn a_dropped_read_of_a_range_holds_nothing_and_loses_nothing() {
     let mut entries = txn.range(..);
     let mut long = Box::pin(set.add_many((0..5000).map(|number| number.to_string())));
     for _ in 0..2 {
-        assert!(long.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+        assert!(long.as_mut().poll(&mut Context::from_waker(waker)).is_pending());
     }
     assert!(is_pending(&mut Box::pin(entries.next())));
     let mut behind = Box::pin(txn.get("k"));

@@ -63,7 +63,7 @@ fn a_primary_that_stood_still_acknowledges_nothing_after_its_successor_has_begun
     signal(old, Signal::CONT);
 
     // An error, or the end of the connection if the command has run before the clock was read.
-    let mut first = [b'-'];
+    let mut first = *b"-";
     _ = std::io::Read::read(&mut client.0, &mut first);
     assert_eq!(&first, b"-");
     let mut replies = String::new();

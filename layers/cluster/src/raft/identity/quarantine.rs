@@ -247,7 +247,8 @@ async fn forfeit_votes(replica: &Replica, term: u64) -> bool {
         let request = VoteRequest {
             vote: Vote::new(term, ReplicaId::default()),
             last_log_id: Some(types::log_id(LogPoint { term, index: 0 })),
-            leadership_transfer: true,
+            // This overrides the lease of the leader that the replica follows.
+            leadership_transfer_from: raft.with_raft_state(|state| *state.vote_ref()).await.ok(),
         };
         _ = raft.vote(request).await;
     }

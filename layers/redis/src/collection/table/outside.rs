@@ -50,8 +50,12 @@ impl Reference {
             _ => return None,
         };
         let [node, page_len, key_len, key_hash] = words.map(u32::from_le_bytes);
-        Some(Self { node, page_len: page_len as usize, key_len: key_len as usize, key_hash })
-            .filter(|_| key_len <= page_len)
+        (key_len <= page_len).then_some(Self {
+            node,
+            page_len: page_len as usize,
+            key_len: key_len as usize,
+            key_hash,
+        })
     }
 
     pub(super) fn value_len(self) -> usize {

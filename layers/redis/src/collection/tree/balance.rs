@@ -343,8 +343,8 @@ async fn load_if_short(collection: &mut Collection<'_>, child: Child) -> Result<
         return Ok(None);
     }
     let place = collection.load(child.page()).await?;
-    Ok(Some(place)
-        .filter(|_| collection.draft.bytes(place).len() <= Capacity::FULL.merged_bytes_max()))
+    let is_small = collection.draft.bytes(place).len() <= Capacity::FULL.merged_bytes_max();
+    Ok(is_small.then_some(place))
 }
 
 /// Returns two adjacent links of which one is `link`, and the key of the second.

@@ -153,7 +153,7 @@ mod tests {
         let mut line = round_of(b"abab");
         line.remove(2);
         line.remove(1);
-        line.add(5, Want::EntriesOfGroup([b'a'].into()));
+        line.add(5, Want::EntriesOfGroup((*b"a").into()));
         assert_eq!(turns(line, Finding::Inconclusive), [3, 4]);
     }
 

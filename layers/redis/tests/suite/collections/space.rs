@@ -1,11 +1,11 @@
 //! Pages live exactly as long as their head, and a command logs what it changes.
 
 use std::pin::pin;
-use std::sync::Arc;
-use std::task::{Context, Wake, Waker};
+use std::task::Context;
 use std::time::Duration;
 
 use ferrokit_engine::KeyspaceId;
+use ferrokit_primitives::pace::pausing_waker;
 use ferrokit_redis::{ClientId, Db, End, EvictionPolicy, Result, Tally};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 
@@ -154,21 +154,17 @@ fn eviction_deletes_the_pages_of_a_victim_before_it_takes_another() {
 
 #[test]
 fn a_reader_that_pauses_keeps_its_pages() {
-    struct Task;
-    impl Wake for Task {
-        fn wake(self: Arc<Self>) {}
-    }
     let case = Case::open("memory:", SimMachine::new(1));
-    let waker = Waker::from(Arc::new(Task));
+    let waker = pausing_waker();
     case.run(async |db| db.list_push(b"k", End::Back, &[&[7; 5000][..]; 1200], false).await)
         .unwrap();
     let mut tallies = [Tally::default(); 2];
     let [mut reader, mut writer] =
         tallies.each_mut().map(|it| case.store.db(KeyspaceId(0), ClientId(1), it));
     let mut read = pin!(reader.list_range(b"k", 0, -1, |element| assert_eq!(element, [7; 5000])));
-    assert!(read.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+    assert!(read.as_mut().poll(&mut Context::from_waker(waker)).is_pending());
     assert!(
-        pin!(writer.list_set(b"k", -1, b"new")).poll(&mut Context::from_waker(&waker)).is_pending()
+        pin!(writer.list_set(b"k", -1, b"new")).poll(&mut Context::from_waker(waker)).is_pending()
     );
     case.run(async |db| db.delete(&[b"k"]).await).unwrap();
     case.reclaim().unwrap();

@@ -6,9 +6,10 @@ mod interrupted;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::task::{Context, Wake, Waker};
+use std::task::{Context, Waker};
 
 use ferrokit_engine::{Entry, KeyspaceId, KvEngineExt, PartitionId};
+use ferrokit_primitives::pace::pausing_waker;
 use ferrokit_redis::{
     ClientId, Db, End, KeySet, ManyVisitor, Result, Store, Tally, Transaction, WatchList,
 };
@@ -261,12 +262,6 @@ enum Read {
     Size,
 }
 
-struct Unheard;
-
-impl Wake for Unheard {
-    fn wake(self: Arc<Self>) {}
-}
-
 struct NoVisitor;
 
 impl ManyVisitor for NoVisitor {
@@ -306,9 +301,9 @@ fn readers_wait_for_the_last_step_and_a_dropped_commit_is_finished() {
         let reads = [Read::Get, Read::Length, Read::Each, Read::Keys, Read::Size];
         let mut readers = reads.map(|read| Box::pin(read.finds_key(&case.store, DATABASES[1])));
         // A task with the no-op waker does not give way.
-        let waker = Waker::from(Arc::new(Unheard));
+        let waker = pausing_waker();
         for reader in &mut readers {
-            assert!(reader.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+            assert!(reader.as_mut().poll(&mut Context::from_waker(waker)).is_pending());
         }
         drop(commit);
         assert!(readers.into_iter().all(|reader| case.host.wait(reader).unwrap()));

@@ -5,7 +5,7 @@ use ferrokit_redis::Store;
 use ferrokit_redis::keyspaces::POSITIONS;
 use ferrokit_storage::sim::SimMachine;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::node::{Node, Span};
 use super::*;

@@ -3,7 +3,7 @@
 use ferrokit_regions::Scope;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::pair::{Pair, age, run};
 use crate::harness::Node;

@@ -7,7 +7,7 @@ use ferrokit_regions::crdt::{
     Amount, Bytes, Cell, Delta, Element, EncodedDelta, Epoch, Head, Kind, Rank, Stamp, Time, Writer,
 };
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::histories::History;
 use super::replica::Replica;

@@ -6,7 +6,7 @@ use ferrokit_engine::UnixMillis;
 use ferrokit_regions::crdt::{Delta, Epoch, Rank, Stamp, Time, Writer};
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::model::{self, Action, ELEMENTS, Operation};
 use super::replica::Replica;
@@ -149,7 +149,7 @@ impl History {
     /// Joins all deltas, some of them twice, in random order and random groups.
     fn shuffled(&mut self) -> Replica {
         let mut parts = self.deltas.clone();
-        parts.extend(self.deltas.choose_multiple(&mut self.random, 5).cloned());
+        parts.extend(self.deltas.sample(&mut self.random, 5).cloned());
         loop {
             parts.shuffle(&mut self.random);
             let rest = parts.len().saturating_sub(self.random.random_range(2..9));

@@ -61,7 +61,8 @@ impl World {
         for shards in addresses.chunk_by(|one, other| region_of(one) == region_of(other)) {
             let bound = |index: usize| (16_384 * index / shards.len()) as u16;
             for (index, address) in shards.iter().enumerate() {
-                self.assign(address, Slots::from_ranges(&[bound(index)..=bound(index + 1) - 1]));
+                let range = bound(index)..=bound(index + 1) - 1;
+                self.assign(address, Slots::from_ranges(&[range]));
                 self.start(address, &Backup::new()).await;
             }
         }

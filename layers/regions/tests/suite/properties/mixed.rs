@@ -2,7 +2,7 @@
 
 use ferrokit_engine::UnixMillis;
 use ferrokit_redis::Refusal;
-use rand::Rng;
+use rand::RngExt;
 
 use crate::harness::{Node, Regions, START, Turn, Workload, check_histories};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::model::{Fact, Model, NEVER, OBJECT};
 use crate::harness::{Node, Regions, Seen, Turn, Workload, check_histories};

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ferrokit_redis::End;
 use ferrokit_redis::streams::{EntryRef, StreamId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::read_group;

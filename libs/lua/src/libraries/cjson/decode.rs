@@ -144,7 +144,7 @@ impl Decoder<'_> {
                     return Ok(Token::String);
                 }
                 [b'\\', b'u', ..] => {
-                    let units = self.rest.chunks_exact(6).map_while(code_unit);
+                    let units = self.rest.as_chunks().0.iter().map_while(code_unit);
                     let Some(Ok(character)) = char::decode_utf16(units).next() else {
                         break "invalid unicode escape code";
                     };
@@ -187,7 +187,7 @@ impl Decoder<'_> {
     }
 }
 
-fn code_unit(escape: &[u8]) -> Option<u16> {
+fn code_unit(escape: &[u8; 6]) -> Option<u16> {
     let mut digits = escape.strip_prefix(b"\\u")?.iter();
     digits.try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16))
 }

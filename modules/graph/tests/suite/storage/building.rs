@@ -12,7 +12,7 @@ use ferrokit_redis::feeds::FeedStart;
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::feeds::{copy_of, create_feed};
 use super::format::entries_of;

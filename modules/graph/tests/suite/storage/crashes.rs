@@ -3,7 +3,7 @@
 use ferrokit_module::Db;
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{
     GRAPH, QUERY_MEMORY, SMALL_BATCH_BYTES, SMALL_ENGINE, VERIFY, contents, dump, page_count,

@@ -6,7 +6,7 @@ use ferrokit_graph::GraphType;
 use ferrokit_module::Db;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::building::{Running, check_abandoned, has_entries_of_indexes};
 use super::feeds::apply;

@@ -10,13 +10,13 @@ mod model;
 mod snapshots;
 
 use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, Wake};
+use std::task::{Context, Poll};
 
 use ferrokit_module::builtin::RestoreOptions;
 use ferrokit_module::store::KeyspaceId;
 use ferrokit_module::types::{AnyContents, ModuleContents};
 use ferrokit_module::{Db, Protocol, Result};
+use ferrokit_primitives::pace::pausing_waker;
 
 use crate::case::{Case, KEY};
 
@@ -27,15 +27,8 @@ const SMALL_BATCH_BYTES: usize = 180_000;
 /// It also bounds the caches of a query, and the pages that it holds.
 const QUERY_MEMORY: &str = "graph-query-mem-capacity";
 
-/// Nothing pauses under `Waker::noop`.
-struct Idle;
-
-impl Wake for Idle {
-    fn wake(self: Arc<Self>) {}
-}
-
 fn poll<T>(future: Pin<&mut (impl Future<Output = T> + ?Sized)>) -> Poll<T> {
-    future.poll(&mut Context::from_waker(&Arc::new(Idle).into()))
+    future.poll(&mut Context::from_waker(pausing_waker()))
 }
 
 /// All stored bytes but the random stamp.

@@ -218,8 +218,8 @@ impl PubSub {
             for client in channel.subscribers() {
                 self.shard_channels.unsubscribe(channel, &client);
                 let count = &client.subscriptions[Kind::ShardChannel as usize];
-                let before = count
-                    .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| it.checked_sub(1));
+                let before =
+                    count.try_update(Ordering::Relaxed, Ordering::Relaxed, |it| it.checked_sub(1));
                 let left = before.map_or(0, |it| it - 1);
                 client.push(&Push::of_end(b"sunsubscribe", channel.name(), left));
             }

@@ -28,7 +28,7 @@ pub(super) struct Exporter {
 impl Exporter {
     pub(super) fn start(options: &Options) -> Result<Self, String> {
         // The HTTP client takes the process' provider. This fails only if there is one already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = ferrokit_tls::provider().install_default();
         let builder = SpanExporter::builder().with_http().with_protocol(Protocol::HttpBinary);
         let exporter = builder.with_endpoint(&options.url).build().map_err(|it| it.to_string())?;
         let mut resource = Resource::builder();

@@ -28,10 +28,9 @@ pub(crate) struct Manifest {
 impl Manifest {
     pub(crate) fn encode(self) -> [u8; MANIFEST_BYTES] {
         let mut bytes = [0; MANIFEST_BYTES];
-        for (chunk, word) in
-            bytes.chunks_exact_mut(8).zip([self.id, self.len as u64, self.piece_bytes as u64])
-        {
-            chunk.copy_from_slice(&word.to_le_bytes());
+        let words = [self.id, self.len as u64, self.piece_bytes as u64];
+        for (chunk, word) in bytes.as_chunks_mut().0.iter_mut().zip(words) {
+            *chunk = word.to_le_bytes();
         }
         bytes
     }

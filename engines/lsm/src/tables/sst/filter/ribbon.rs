@@ -41,7 +41,8 @@ pub(super) fn build(hashes: &Hashes, bits_per_key: f64) -> Vec<u8> {
     // Solved from the last place backwards: each bit follows from the later ones, or is free.
     let mut solved = [0_u64; COLUMNS_MAX];
     let words = bytes.get_mut(1..).unwrap_or_default().as_chunks_mut::<8>().0;
-    let blocks = words.chunks_exact_mut(columns).rev().zip(rows.chunks_exact(WIDTH).rev());
+    let blocks =
+        words.chunks_exact_mut(columns).rev().zip(rows.as_chunks::<WIDTH>().0.iter().rev());
     for (number, (block, rows)) in blocks.enumerate() {
         for (place, row) in rows.iter().enumerate().rev() {
             let mut free = free_bits((number * WIDTH + place) as u64);
