@@ -33,5 +33,5 @@ pub use parse::{ParseLimits, Parsed, ProtocolError, parse, parse_within};
 pub use remainder::Remainder;
 pub use reply::{Protocol, Reply};
 pub use slot::{SLOTS, Slot, SlotSet, slot_of};
-pub use values::shown;
+pub use values::{Keyword, shown};
 pub use words::split_line;

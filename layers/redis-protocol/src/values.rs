@@ -9,6 +9,7 @@ use crate::score::parse_score;
 
 /// The most bytes of an argument that an error shows.
 const SHOWN_BYTES: usize = 128;
+const KEYWORD_BYTES: usize = 64;
 
 impl Command<'_> {
     /// Whether there is an argument `index`, and it is this word in any case.
@@ -58,6 +59,31 @@ impl Command<'_> {
 
 /// An argument as errors show it: as in Redis, its start, up to a zero byte.
 pub fn shown(argument: &[u8]) -> Cow<'_, str> {
-    let argument = argument.split(|byte| *byte == 0).next().unwrap_or_default();
-    String::from_utf8_lossy(argument.get(..SHOWN_BYTES).unwrap_or(argument))
+    let start = argument.get(..SHOWN_BYTES).unwrap_or(argument);
+    String::from_utf8_lossy(start.split(|byte| *byte == 0).next().unwrap_or_default())
+}
+
+/// An argument in lower case, to compare with the words of a command.
+///
+/// Only its start is kept, which is longer than any such word. So a huge argument is not copied.
+#[derive(Debug, Clone, Copy)]
+pub struct Keyword {
+    bytes: [u8; KEYWORD_BYTES],
+    len: usize,
+}
+
+impl Keyword {
+    /// Takes the start of an argument.
+    pub fn of(argument: &[u8]) -> Self {
+        let len = argument.len().min(KEYWORD_BYTES);
+        let mut bytes = [0; KEYWORD_BYTES];
+        bytes[..len].copy_from_slice(&argument[..len]);
+        bytes.make_ascii_lowercase();
+        Self { bytes, len }
+    }
+
+    /// The bytes, as a `match` needs them.
+    pub fn as_slice(&self) -> &[u8] {
+        &self.bytes[..self.len]
+    }
 }

@@ -1,5 +1,7 @@
 //! The properties of a command and of its keys, with the names that COMMAND INFO gives them.
 
+use ferrokit_protocol::Keyword;
+
 use bitflags::bitflags;
 
 bitflags! {
@@ -176,7 +178,7 @@ impl Categories {
 
     /// The category of that name, in any case.
     pub fn named(name: &[u8]) -> Option<Self> {
-        Self::from_name(&str::from_utf8(name).ok()?.to_ascii_uppercase())
+        Self::from_name(&str::from_utf8(Keyword::of(name).as_slice()).ok()?.to_ascii_uppercase())
     }
 }
 

@@ -152,7 +152,7 @@ impl Site {
         let purpose = Purpose { name, database: call.parameter("db")?.unwrap_or(0) };
         let kept = call.session.take(&purpose);
         // The rest of a transaction must not run outside it.
-        if let Some(serial) = call.parameter("serial")?
+        if let Some(serial) = call.parameter::<u64>("serial")?
             && kept.as_ref().is_none_or(|kept| kept.serial != serial)
         {
             let why = "The connection was closed, so nothing has run.";

@@ -19,7 +19,8 @@ const NAMES: [(&str, &str); 10] = [
 ];
 
 pub(super) async fn get(call: &mut Call<'_>) -> Outcome {
-    let pattern = call.args.at(2).to_ascii_uppercase();
+    let mut pattern = call.args.at(2).to_vec();
+    pattern.make_ascii_uppercase();
     let chosen: Vec<_> =
         NAMES.iter().filter(|(old, _)| matches_glob(&pattern, old.as_bytes())).collect();
     let has_maps = super::shape::has_maps(call.reply);

@@ -1,7 +1,7 @@
 //! `FIELDS count field ...` and the options beside it. The errors are those of Redis.
 
 use ferrokit_engine::UnixMillis;
-use ferrokit_protocol::shown;
+use ferrokit_protocol::{Keyword, shown};
 use ferrokit_redis::keys::ExpireConditions;
 use ferrokit_redis::{Condition, Expiry, Refusal, Result};
 use ferrokit_server_core::commands::builtin::arguments::{Pairs, Slices};
@@ -45,7 +45,7 @@ impl<'c> Expiring<'c> {
         let mut fields = Slices::new();
         let mut index = 3;
         while let Some(word) = cx.args.get(index) {
-            match word.to_ascii_lowercase().as_slice() {
+            match Keyword::of(word).as_slice() {
                 b"nx" => conditions.absent = true,
                 b"xx" => conditions.present = true,
                 b"gt" => conditions.later = true,
@@ -99,7 +99,7 @@ impl<'c> Accessing<'c> {
         let mut parsed = Self::default();
         let mut index = 2;
         while let Some(word) = cx.args.get(index) {
-            match word.to_ascii_lowercase().as_slice() {
+            match Keyword::of(word).as_slice() {
                 b"fields" if !parsed.words.is_empty() => return Err(REPEATED_FIELDS),
                 b"fields" if index + 1 == cx.args.len() => {
                     return Err(Refusal::wrong_arity(cx.entry.name));

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use subtle::{Choice, ConstantTimeEq};
 
+use ferrokit_protocol::Keyword;
+
 use super::catalog::Catalog;
 use super::rule::{Fault, FaultyRule, join_selectors, tenant_name};
 use super::selector::{Selector, Topic};
@@ -174,7 +176,7 @@ impl Permissions {
 
     fn apply(&mut self, defaults: Defaults<'_>, rule: &[u8]) -> Result<(), Fault> {
         let rest = rule.get(1..).unwrap_or_default();
-        match rule.to_ascii_lowercase().as_slice() {
+        match Keyword::of(rule).as_slice() {
             b"" => {}
             b"on" => self.is_enabled = true,
             b"off" => self.is_enabled = false,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bitflags::bitflags;
 use ferrokit_module::Access;
+use ferrokit_protocol::Keyword;
 use ferrokit_redis::glob;
 use ferrokit_redis::integer::parse_integer;
 
@@ -152,7 +153,7 @@ impl Selector {
     }
 
     pub fn apply(&mut self, catalog: &Catalog, rule: &[u8]) -> Result<(), Fault> {
-        match rule.to_ascii_lowercase().as_slice() {
+        match Keyword::of(rule).as_slice() {
             b"allkeys" | b"~*" => self.keys = None,
             b"resetkeys" => self.keys = Some(Vec::new()),
             b"allchannels" | b"&*" => self.channels = None,

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use ferrokit_protocol::{parse_integer, shown};
+use ferrokit_protocol::{Keyword, parse_integer, shown};
 use ferrokit_redis::streams::StreamId;
 use ferrokit_redis::{Refusal, Result};
 
@@ -81,20 +81,20 @@ impl<'w> Words<'w> {
 
     fn option(&mut self, definition: &mut Definition) -> Result<()> {
         let option = self.next()?;
-        match option.to_ascii_uppercase().as_slice() {
-            b"FUNCTION" => definition.function = Some(self.text("function", FUNCTION_BYTES_MAX)?),
-            b"DEADLETTER" => definition.dead_letters = Some(self.target()?),
-            b"BATCH" => definition.batch_entries = self.number("BATCH", BATCH_ENTRIES)?,
-            b"LINGER" => definition.linger_ms = self.number("LINGER", LINGER_MS)?,
-            b"BACKOFF" => definition.backoff_ms = self.number("BACKOFF", BACKOFF_MS)?,
-            b"ATTEMPTS" => definition.attempts = self.number("ATTEMPTS", ATTEMPTS)?,
-            b"REPLICAS" => definition.replicas = self.number("REPLICAS", REPLICAS)?,
-            b"ONGAP" if self.take("stop") => definition.passes_gaps = false,
-            b"ONGAP" if self.take("continue") => definition.passes_gaps = true,
-            b"ONGAP" => return Err(mistake("ONGAP must be STOP or CONTINUE")),
-            b"WHOLE" if self.take("yes") => definition.sends_whole_values = true,
-            b"WHOLE" if self.take("no") => definition.sends_whole_values = false,
-            b"WHOLE" => return Err(mistake("WHOLE must be YES or NO")),
+        match Keyword::of(option).as_slice() {
+            b"function" => definition.function = Some(self.text("function", FUNCTION_BYTES_MAX)?),
+            b"deadletter" => definition.dead_letters = Some(self.target()?),
+            b"batch" => definition.batch_entries = self.number("BATCH", BATCH_ENTRIES)?,
+            b"linger" => definition.linger_ms = self.number("LINGER", LINGER_MS)?,
+            b"backoff" => definition.backoff_ms = self.number("BACKOFF", BACKOFF_MS)?,
+            b"attempts" => definition.attempts = self.number("ATTEMPTS", ATTEMPTS)?,
+            b"replicas" => definition.replicas = self.number("REPLICAS", REPLICAS)?,
+            b"ongap" if self.take("stop") => definition.passes_gaps = false,
+            b"ongap" if self.take("continue") => definition.passes_gaps = true,
+            b"ongap" => return Err(mistake("ONGAP must be STOP or CONTINUE")),
+            b"whole" if self.take("yes") => definition.sends_whole_values = true,
+            b"whole" if self.take("no") => definition.sends_whole_values = false,
+            b"whole" => return Err(mistake("WHOLE must be YES or NO")),
             _ => return Err(mistake(format!("this command has no option '{}'", shown(option)))),
         }
         Ok(())

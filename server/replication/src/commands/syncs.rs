@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ferrokit_module::Outcome;
-use ferrokit_protocol::{SlotSet, shown};
+use ferrokit_protocol::{Keyword, SlotSet, shown};
 use ferrokit_redis::Refusal;
 use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::configuration::settings::primary::{parse_address, parse_host};
@@ -35,7 +35,7 @@ pub(super) fn replconf(cx: &mut Context<'_>, replication: &Arc<Replication>) -> 
     let mut said = lock(&said);
     for index in (1..args.len()).step_by(2) {
         let value = args.at(index + 1);
-        match args.at(index).to_ascii_lowercase().as_slice() {
+        match Keyword::of(args.at(index)).as_slice() {
             b"listening-port" => {
                 let port = args.integer(index + 1)?.try_into();
                 said.port = port.map_err(|_| Refusal::text("ERR value is out of range"))?;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ferrokit_engine::Error;
 use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::Outcome;
+use ferrokit_protocol::Keyword;
 use ferrokit_redis::rdb::Loaded;
 use ferrokit_redis::{Refusal, Result};
 use ferrokit_server_core::commands::Services;
@@ -44,7 +45,7 @@ async fn import(cx: &mut Context<'_>, peers: &Peers) -> Outcome {
     let mut job =
         TenantImport { tenant: args.at(2).to_vec(), replaces: false, skips_unsupported: false };
     for option in args.from(4) {
-        match option.to_ascii_lowercase().as_slice() {
+        match Keyword::of(option).as_slice() {
             b"replace" => job.replaces = true,
             b"skipunsupported" => job.skips_unsupported = true,
             _ => return Err(Refusal::SYNTAX),

@@ -2,7 +2,7 @@
 
 use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
-use ferrokit_protocol::parse_integer;
+use ferrokit_protocol::{Keyword, parse_integer};
 use ferrokit_redis::decimal::Number;
 use ferrokit_redis::strings::BoundedIncrement;
 use ferrokit_redis::{Expiry, Refusal, Result};
@@ -47,7 +47,7 @@ impl<'c> Options<'c> {
         let mut words = cx.args.from(2);
         while let Some(word) = words.next() {
             let mut value = || words.next().ok_or(Refusal::SYNTAX);
-            let is_repeated = match word.to_ascii_lowercase().as_slice() {
+            let is_repeated = match Keyword::of(word).as_slice() {
                 b"byint" | b"byfloat" if options.delta.is_some() => true,
                 // As in Redis, a wrong increment goes before later mistakes.
                 b"byint" => {

@@ -141,8 +141,9 @@ fn is_secret(args: Command<'_>, index: usize) -> bool {
         return false;
     }
     let name = args.at(index - 1);
-    let is_unknown =
-        || !unsupported::is_of_redis(name) || name.to_ascii_lowercase().ends_with(b"-pass");
+    let names_password =
+        name.last_chunk::<5>().is_some_and(|end| end.eq_ignore_ascii_case(b"-pass"));
+    let is_unknown = || !unsupported::is_of_redis(name) || names_password;
     row(name).map_or_else(is_unknown, |row| row.audience == Audience::Secret)
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Categories, Flags, Outcome};
-use ferrokit_protocol::{Reply, shown};
+use ferrokit_protocol::{Keyword, Reply, shown};
 use ferrokit_redis::dump::functions as payload;
 use ferrokit_redis::{Db, Refusal, glob};
 
@@ -132,7 +132,7 @@ async fn restore(cx: &mut Context<'_>) -> Outcome {
     if cx.args.len() > 4 {
         return Err(help::wrong_subcommand(cx, "FUNCTION"));
     }
-    let policy = cx.args.get(3).unwrap_or(b"append").to_ascii_lowercase();
+    let policy = Keyword::of(cx.args.get(3).unwrap_or(b"append"));
     if !matches!(policy.as_slice(), b"flush" | b"append" | b"replace") {
         return Err(Refusal::text(
             "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
@@ -144,10 +144,13 @@ async fn restore(cx: &mut Context<'_>) -> Outcome {
         crate::system::rounds::next_round().await;
     }
     let join = async |all: &mut Libraries| {
-        if policy == b"flush" {
+        if policy.as_slice() == b"flush" {
             *all = Libraries::default();
         }
-        all.join(restored, if policy == b"replace" { Existing::Replace } else { Existing::Refuse })
+        all.join(
+            restored,
+            if policy.as_slice() == b"replace" { Existing::Replace } else { Existing::Refuse },
+        )
     };
     change(cx, join).await?;
     cx.reply.ok();

@@ -2,7 +2,7 @@
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Categories, Flags, Outcome};
-use ferrokit_protocol::{Reply, parse_integer};
+use ferrokit_protocol::{Keyword, Reply, parse_integer};
 use ferrokit_redis::Refusal;
 
 use super::help;
@@ -76,7 +76,7 @@ fn declare_command_log(commands: &mut Commands) {
 
 fn named_log<'c>(cx: &Context<'c>, index: usize) -> Result<&'c SlowLog, Refusal> {
     let statistics = &cx.services.statistics;
-    match cx.args.at(index).to_ascii_lowercase().as_slice() {
+    match Keyword::of(cx.args.at(index)).as_slice() {
         b"slow" => Ok(&statistics.slow_log),
         b"large-request" => Ok(&statistics.large_requests),
         b"large-reply" => Ok(&statistics.large_replies),

@@ -3,6 +3,7 @@
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use ferrokit_protocol::Keyword;
 use ferrokit_redis::integer::parse_integer;
 
 use super::units::memory_bytes;
@@ -21,7 +22,7 @@ impl Class {
 
     /// The class with that name. `slave` is the former name of `replica`.
     pub(crate) fn from_name(name: &[u8]) -> Option<Self> {
-        match name.to_ascii_lowercase().as_slice() {
+        match Keyword::of(name).as_slice() {
             b"normal" => Some(Self::Normal),
             b"replica" | b"slave" => Some(Self::Replica),
             b"pubsub" => Some(Self::PubSub),

@@ -2,6 +2,8 @@
 
 use bitflags::bitflags;
 
+use ferrokit_protocol::Keyword;
+
 use super::list::ListValue;
 use super::value::Problem;
 
@@ -25,7 +27,7 @@ bitflags! {
 impl ShutdownFlags {
     /// The option of that name, in any case.
     pub fn named(option: &[u8]) -> Option<Self> {
-        Self::from_name(&str::from_utf8(option).ok()?.to_ascii_uppercase())
+        Self::from_name(&str::from_utf8(Keyword::of(option).as_slice()).ok()?.to_ascii_uppercase())
     }
 
     pub(crate) fn is_contradictory(self) -> bool {

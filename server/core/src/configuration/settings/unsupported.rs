@@ -2,6 +2,8 @@
 //!
 //! CONFIG GET shows their default values of Redis. What another value does depends on the [`Weight`].
 
+use ferrokit_protocol::Keyword;
+
 /// What is lost if a parameter is ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Weight {
@@ -30,7 +32,7 @@ impl Unsupported {
     /// Whether the words turn the parameter off.
     pub(crate) fn admits(&self, words: &[&[u8]]) -> bool {
         let [word] = words else { return false };
-        matches!(word.to_ascii_lowercase().as_slice(), b"" | b"no" | b"off" | b"0" | b"default")
+        matches!(Keyword::of(word).as_slice(), b"" | b"no" | b"off" | b"0" | b"default")
     }
 }
 
@@ -63,9 +65,9 @@ pub struct Absent(pub Unsupported);
 inventory::collect!(Absent);
 
 pub(crate) fn find_absent(name: &[u8]) -> Option<&'static Unsupported> {
-    let name = name.to_ascii_lowercase();
+    let name = Keyword::of(name);
     let all = inventory::iter::<Absent>().flat_map(|it| it.0.names().map(|start| (start, &it.0)));
-    let matching = all.filter(|(start, _)| name.starts_with(start.as_bytes()));
+    let matching = all.filter(|(start, _)| name.as_slice().starts_with(start.as_bytes()));
     matching.max_by_key(|(start, _)| start.len()).map(|(_, absent)| absent)
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use ferrokit_protocol::Keyword;
 use ferrokit_redis::integer::parse_integer;
 
 use super::units::memory_bytes;
@@ -121,7 +122,7 @@ impl TypedValue for Switch {
     type Value = bool;
 
     fn parse(&self, words: &[&[u8]]) -> Result<bool, Problem> {
-        match only(words)?.to_ascii_lowercase().as_slice() {
+        match Keyword::of(only(words)?).as_slice() {
             b"yes" => Ok(true),
             b"no" => Ok(false),
             _ => Err("argument must be 'yes' or 'no'".into()),

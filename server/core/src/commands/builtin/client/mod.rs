@@ -6,6 +6,7 @@ pub(crate) mod tracking;
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Categories, Flags, Outcome};
+use ferrokit_protocol::Keyword;
 use ferrokit_redis::Refusal;
 
 use crate::clients::client::ClientFlags;
@@ -169,7 +170,7 @@ fn switch(cx: &mut Context<'_>, flag: ClientFlags) -> Outcome {
 }
 
 fn reply(cx: &mut Context<'_>) -> Outcome {
-    match cx.args.at(2).to_ascii_lowercase().as_slice() {
+    match Keyword::of(cx.args.at(2)).as_slice() {
         b"on" => {
             cx.session.set_replies(Replies::On);
             cx.reply.ok();

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Categories, Flags, Outcome};
-use ferrokit_protocol::parse_integer;
+use ferrokit_protocol::{Keyword, parse_integer};
 use ferrokit_redis::Refusal;
 
 use crate::clients::client::ClientFlags;
@@ -71,7 +71,7 @@ impl<'w> Wanted<'w> {
         let mut index = 3;
         while let Some(option) = cx.args.get(index) {
             let value = cx.args.get(index + 1);
-            match (option.to_ascii_lowercase().as_slice(), value) {
+            match (Keyword::of(option).as_slice(), value) {
                 (b"redirect", Some(id)) => {
                     wanted.redirect_to = redirection(cx, wanted.redirect_to, id)?;
                     index += 1;
@@ -248,7 +248,7 @@ fn caching(cx: &mut Context<'_>) -> Outcome {
              or OPTOUT mode enabled",
         ));
     };
-    let (needed, word, mode) = match cx.args.at(2).to_ascii_lowercase().as_slice() {
+    let (needed, word, mode) = match Keyword::of(cx.args.at(2)).as_slice() {
         b"yes" => (Choice::In, "YES", "OPTIN"),
         b"no" => (Choice::Out, "NO", "OPTOUT"),
         _ => return Err(Refusal::SYNTAX),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ferrokit_engine::{Durability, Entry};
 use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::{Categories, Flags, Outcome};
-use ferrokit_protocol::Protocol;
+use ferrokit_protocol::{Keyword, Protocol};
 use ferrokit_redis::{Refusal, glob};
 
 use super::{config, help};
@@ -45,12 +45,12 @@ async fn debug(cx: &mut Context<'_>) -> Outcome {
     if !cx.services.settings.enable_debug_command.get().admits(cx.session.client.peer.is_local()) {
         return Err(REFUSED);
     }
-    let name = cx.args.at(1).to_ascii_lowercase();
+    let name = Keyword::of(cx.args.at(1));
     match (name.as_slice(), cx.args.len()) {
         (b"change-repl-id" | b"config-rewrite-force-all" | b"pause-cron", _)
             if cx.services.tenancy.is_some() =>
         {
-            return Err(only_for_server(&format!("debug {}", name.escape_ascii())));
+            return Err(only_for_server(&format!("debug {}", name.as_slice().escape_ascii())));
         }
         (b"change-repl-id", 2) => {
             if let Some(replica_set) = &cx.services.replica_set {
@@ -168,7 +168,7 @@ fn protocol(cx: &mut Context<'_>) -> Outcome {
     let either = |old: &'static [u8], new: &'static [u8]| if is_new { new } else { old };
     let yes = either(b":1\r\n", b"#t\r\n");
     let no = either(b":0\r\n", b"#f\r\n");
-    match cx.args.at(2).to_ascii_lowercase().as_slice() {
+    match Keyword::of(cx.args.at(2)).as_slice() {
         b"string" => reply.bulk(b"Hello World"),
         b"integer" => reply.integer(12_345),
         b"double" => reply.raw(either(b"$5\r\n3.141\r\n", b",3.141\r\n")),

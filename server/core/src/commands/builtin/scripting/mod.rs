@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ferrokit_lua::Entry;
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
+use ferrokit_protocol::Keyword;
 use ferrokit_redis::Refusal;
 
 use self::execution::{Code, Program, execute};
@@ -227,7 +228,7 @@ fn kill(cx: &mut Context<'_>) -> Outcome {
 }
 
 fn debug(cx: &mut Context<'_>) -> Outcome {
-    match cx.args.at(2).to_ascii_lowercase().as_slice() {
+    match Keyword::of(cx.args.at(2)).as_slice() {
         b"no" => cx.reply.ok(),
         b"yes" | b"sync" => return Err(Refusal::text("ERR this server has no Lua debugger")),
         _ => return Err(Refusal::text("ERR Use SCRIPT DEBUG YES/SYNC/NO")),

@@ -2,6 +2,7 @@
 
 use std::mem::discriminant;
 
+use ferrokit_protocol::Keyword;
 use ferrokit_redis::Refusal;
 use ferrokit_redis::compared::Comparison;
 use ferrokit_redis::strings::{Condition, Expiry, SetOptions};
@@ -67,7 +68,7 @@ pub(super) fn of_set<'c>(
 /// The comparison whose name is argument `index`, if it has its operand.
 pub(super) fn comparison<'c>(cx: &Context<'c>, index: usize) -> Option<Comparison<'c>> {
     let operand = cx.args.get(index + 1)?;
-    match cx.args.at(index).to_ascii_lowercase().as_slice() {
+    match Keyword::of(cx.args.at(index)).as_slice() {
         b"ifeq" => Some(Comparison::Equal(operand)),
         b"ifne" => Some(Comparison::Different(operand)),
         b"ifdeq" => Some(Comparison::EqualDigest(operand)),
