@@ -65,7 +65,7 @@ def unfit_data(world: World) -> None:
     """A promoted replica with a value that has no merge rule stays a plain server, until that is deleted."""
     eu = world.single("eu")
     with serving(world.program, world.work / "plain", *world.options) as plain:
-        plain.ask("HSETEX", "unfit", "EX", 1000, "FIELDS", 1, "field", 1)
+        plain.ask("ARSET", "unfit", 0, 1)
         eu.ask("REPLICAOF", plain.host, plain.port)
         wait_until(lambda: eu.ask("EXISTS", "unfit") == b"1", "it has the copy")
         eu.ask("REPLICAOF", "NO", "ONE")

@@ -46,7 +46,7 @@ def every_command(world: World) -> None:
     refused = run_cases(world, eu, fillings, port)
     expect(refused.isdisjoint(it.command for _, it in fillings if it.family in MERGED), f"{refused} are refused")
     refused = run_cases(world, eu, cases, port)
-    expect(refused >= {"SWAPDB", "ARSET", "HSETEX"}, f"only {refused} are refused")
+    expect(refused >= {"SWAPDB", "ARSET"}, f"only {refused} are refused")
     wait_until_equal(eu, us)
     with paused(eu, us):
         run_cases(world, eu, cases, port)

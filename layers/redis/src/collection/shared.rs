@@ -1,10 +1,11 @@
 //! What a [`Collection`] does for a [shared key](crate::shared) beside describing its changes.
 
+use ferrokit_engine::UnixMillis;
 use ferrokit_protocol::refusal::Result;
 
 use super::Collection;
 use crate::concurrency::Boxed;
-use crate::db::shared::{FIELD_EXPIRIES, TOO_MANY_CHANGES};
+use crate::db::shared::TOO_MANY_CHANGES;
 use crate::layout::changes::Item;
 use crate::layout::kind::Kind;
 use crate::layout::value::Type;
@@ -49,13 +50,25 @@ impl Collection<'_> {
         self.db.store.check_merge_rule(self.kind)
     }
 
-    /// Refuses a shared hash with fields that expire.
-    #[inline]
-    pub(crate) fn check_no_field_expiries(&self) -> Result<()> {
-        if self.deadline().is_some() && self.db.is_shared(self.key) {
-            return Err(self.db.store.no_merge(FIELD_EXPIRIES));
-        }
-        Ok(())
+    /// Whether the view is [that of a replicator](crate::Db::with_stored_fields).
+    pub(crate) fn has_stored_fields(&self) -> bool {
+        self.db.has_stored_fields
+    }
+
+    /// The time by which the fields of a hash expire.
+    pub(crate) fn field_time(&self) -> UnixMillis {
+        if self.has_stored_fields() { UnixMillis(0) } else { self.now() }
+    }
+
+    /// Whether the fields that have expired by `now` may be removed without a command for them.
+    pub(crate) fn may_remove_expired_fields(&self, now: UnixMillis) -> bool {
+        !self.is_shared()
+            || self
+                .store()
+                .readers()
+                .replicator
+                .as_ref()
+                .is_some_and(|it| it.may_expire_fields(now))
     }
 
     /// Refuses the changes of a command that other regions could not merge.
@@ -67,7 +80,7 @@ impl Collection<'_> {
             }
             self.db.check_room_to_describe()?;
         }
-        self.check_no_field_expiries()
+        Ok(())
     }
 
     /// Commits only the record, so that no client can tell.

@@ -63,6 +63,8 @@ pub struct Db<'s> {
     pub(crate) base: Option<&'s dyn KvRead>,
     notes_accesses: bool,
     tells_of_misses: bool,
+    /// See [`Db::with_stored_fields`].
+    pub(crate) has_stored_fields: bool,
     /// `false` for a write that can serve no waiter, such as XACK.
     pub(crate) wakes_waiters: bool,
     /// `None` uses the store's durability.
@@ -460,6 +462,7 @@ impl Store {
             base: None,
             notes_accesses: true,
             tells_of_misses: true,
+            has_stored_fields: false,
             wakes_waiters: true,
             durability: None,
             intent: &Intent::NONE,

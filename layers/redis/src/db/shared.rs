@@ -3,16 +3,21 @@
 use ferrokit_protocol::refusal::Result;
 
 use super::{Db, Intent};
-use crate::layout::header::Header;
 use crate::layout::kind::Kind;
 use crate::listeners::readers::Coverage;
 use crate::write_path::{DESCRIBED_BYTES_MAX, Overlay};
 
-pub(crate) const FIELD_EXPIRIES: &str = "the fields of a shared hash cannot expire";
 pub(crate) const TOO_MANY_CHANGES: &str =
     "one command or transaction can change up to 64 MiB of shared keys: take smaller steps";
 
 impl Db<'_> {
+    /// This view, but with the fields of hashes as they are stored: none has expired, and a new
+    /// value keeps the expiry of its field. So what a replicator does depends on no clock.
+    #[must_use]
+    pub fn with_stored_fields(self) -> Self {
+        Self { has_stored_fields: true, ..self }
+    }
+
     /// Whether the replicator gets this view's writes of a key. In a join it gets none.
     #[inline]
     pub fn is_shared(&self, key: &[u8]) -> bool {
@@ -37,9 +42,6 @@ impl Db<'_> {
         let Some((kind, _)) = Kind::split(stored).filter(|_| self.is_shared(key)) else {
             return Ok(());
         };
-        if Header::of(stored).is_some_and(|header| header.deadline.is_some()) {
-            return Err(self.store.no_merge(FIELD_EXPIRIES));
-        }
         self.store.check_merge_rule(kind)
     }
 

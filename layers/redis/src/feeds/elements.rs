@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use ferrokit_engine::UnixMillis;
 use ferrokit_primitives::sort;
 use ferrokit_protocol::refusal::{Refusal, Result};
 use ferrokit_protocol::score::push_score;
@@ -113,7 +114,8 @@ async fn read_hash(
         steps.add("hset", &[], &[Item::Put(field, value)]);
         expiring.extend(expire_at.map(|at| (at, field.to_vec())));
     };
-    let now = hash.now();
+    // A shared field stays until its removal is recorded, so the other regions must get it too.
+    let now = if hash.has_shared_key() { UnixMillis(0) } else { hash.now() };
     let next = hashes::scan_live(hash, now, cursor, count, &|_| true, &mut add).await?;
     sort::ascending(&mut expiring);
     for (at, field) in expiring {

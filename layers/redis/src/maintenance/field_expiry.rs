@@ -163,6 +163,7 @@ impl Store {
             return Ok(Some(self.now().plus(FAILURE_DELAY_MILLIS)));
         }
         transaction.overlay().described.is_upkeep = true;
+        transaction.overlay().described.is_shared_upkeep = true;
         transaction.overlay().described.cause = Some("expired");
         let mut deadlines = Vec::new();
         for database in databases {

@@ -22,7 +22,7 @@ mod record;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ferrokit_engine::{CommitTicket, Error, KeyspaceId, WriteBatch};
+use ferrokit_engine::{CommitTicket, Error, KeyspaceId, UnixMillis, WriteBatch};
 use ferrokit_protocol::refusal::Result;
 
 pub use crate::concurrency::Boxed;
@@ -59,6 +59,12 @@ pub trait Replicator: Send + Sync {
     /// A commit has ended. Without `is_written` it has failed or was dropped, and only the engine
     /// knows whether it has the batch. This must not block, and must not call the store.
     fn end(&self, number: u64, is_written: bool);
+
+    /// Whether the store may remove the fields that have expired by `now`, which is a write like
+    /// HDEL. Otherwise they stay hidden.
+    fn may_expire_fields(&self, _now: UnixMillis) -> bool {
+        true
+    }
 }
 
 /// A commit that changes shared keys.
@@ -89,6 +95,10 @@ impl Capturer for Arc<dyn Replicator> {
 
     fn end(&self, number: u64, is_written: bool) {
         Replicator::end(&**self, number, is_written);
+    }
+
+    fn may_expire_fields(&self, now: UnixMillis) -> bool {
+        Replicator::may_expire_fields(&**self, now)
     }
 }
 

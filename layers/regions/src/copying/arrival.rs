@@ -173,7 +173,11 @@ impl<'a> Taking<'a> {
         if self.is_adopted() && cell.removal.seen.is_empty() && source.is_live() {
             // Any other value would take the members of an object with it.
             let is_object = element.kind == Kind::Json && source.value().as_deref() == Some(BRANCH);
+            let had_value = cell.is_live();
             cell.assignments.retain(|it| it.rank != Rank::Low && !is_object);
+            if let Some(expiry) = element.expiry().filter(|_| had_value && !cell.is_live()) {
+                drop_adopted(open, &expiry).await?;
+            }
         }
         strip_cell(&mut cell, open.head(), local.epoch());
         let joined = cell.join(source, open.head());
@@ -210,6 +214,16 @@ impl<'a> Taking<'a> {
         }
         Ok(self.leftovers.is_done())
     }
+}
+
+/// The expiry of a field yields with its value, also if the source's field has none.
+async fn drop_adopted(open: &mut OpenKey<'_>, expiry: &Element) -> Result<()> {
+    let mut cell = open.cell(expiry).await?;
+    if !cell.is_live() || !cell.removal.seen.is_empty() {
+        return Ok(());
+    }
+    cell.assignments.retain(|it| it.rank != Rank::Low);
+    open.set_cell(expiry, cell).await
 }
 
 /// A client that finds a half-copied key absent records an expiry, which would remove the other half.

@@ -3,7 +3,7 @@
 use ferrokit_redis::Result;
 
 use super::visit::{Step, Walk};
-use crate::crdt::{Cell, Epoch, Head, Removal, Stamp};
+use crate::crdt::{Cell, Element, Epoch, FieldExpiry, Head, Removal, Stamp};
 use crate::keys::OpenKey;
 use crate::state::Heard;
 
@@ -22,6 +22,9 @@ pub(super) async fn advance(
     while let Some(element) = walk.next(open, step).await? {
         let mut cell = open.cell(&element).await?;
         step.charge(&element, &cell);
+        if mover.drop_expiration(open, &element, &cell).await? {
+            continue;
+        }
         mover.move_cell(&mut cell, &head);
         add_writes(&mut head, &cell, mover.now);
         open.set_cell(&element, cell).await?;
@@ -54,6 +57,25 @@ struct Mover<'a> {
 impl Mover<'_> {
     fn is_late(&self, stamp: &Stamp) -> bool {
         !self.heard.covers(stamp.writer, stamp.time)
+    }
+
+    /// Forgets that a field has expired, because the others may have given it a longer life. Returns
+    /// whether the element has said so.
+    async fn drop_expiration(
+        &self,
+        open: &mut OpenKey<'_>,
+        element: &Element,
+        cell: &Cell,
+    ) -> Result<bool> {
+        let Some(field) = element.expiring_field() else { return Ok(false) };
+        let is_late = cell.assignments.iter().any(|it| self.is_late(&it.stamp));
+        let has_expired = FieldExpiry::of(cell) == Some(FieldExpiry::Passed);
+        if !is_late || !has_expired || open.cell(&field).await?.is_live() {
+            return Ok(false);
+        }
+        open.set_cell(&field, Cell::default()).await?;
+        open.set_cell(element, Cell::default()).await?;
+        Ok(true)
     }
 
     fn move_stamp(&self, stamp: &mut Stamp) {

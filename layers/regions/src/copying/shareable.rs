@@ -3,7 +3,6 @@
 use ferrokit_redis::{ClientId, Result, Store, Tally};
 
 use super::sweep::{SWEPT_ENTRIES, Sweep};
-use crate::crdt::Kind;
 use crate::shadows::Shadow;
 use crate::state::Scope;
 use crate::views::{kind_of, no_merge};
@@ -19,10 +18,7 @@ pub async fn check_shareable(store: &Store, scope: &Scope) -> Result<()> {
         for (database, key) in sweep.next(SWEPT_ENTRIES, store, scope, &|_, _| true).await? {
             let mut db = store.db(database, ClientId::default(), &mut tally).unnoticed();
             let Some(key_type) = db.type_of(&key).await? else { continue };
-            let is_hash = kind_of(&key, key_type)? == Kind::Hash;
-            if is_hash && !db.peek_expiring_fields(&key).await?.is_empty() {
-                return Err(no_merge(&key, "the expiry of a field"));
-            }
+            kind_of(&key, key_type)?;
             if key.len() > Shadow::key_bytes_max(store) {
                 return Err(no_merge(&key, "a key with so long a name"));
             }

@@ -8,8 +8,12 @@ use smallvec::SmallVec;
 
 use super::encoding::{Decoder, Encoder};
 use super::wire::{Reader, damaged, put_bytes, put_number};
-use super::{Bytes, Cell, Epoch, Head};
+use super::{Bytes, Cell, Epoch, FieldExpiry, Head};
 use crate::Result;
+
+/// Stands for the kind of a field's expiry, before the name of the field. A release without these
+/// refuses the delta, and would otherwise store a field.
+const FIELD_EXPIRY: u8 = 7;
 
 /// The types that have a merge rule. Of two in one key, the later one is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -110,8 +114,9 @@ impl Delta {
         let mut encoder = Encoder::new(out);
         encoder.head(&self.head);
         for (element, cell) in &self.cells {
-            encoder.out.push(element.kind as u8);
-            put_bytes(encoder.out, &element.name);
+            let field = element.expiring_field();
+            encoder.out.push(if field.is_some() { FIELD_EXPIRY } else { element.kind as u8 });
+            put_bytes(encoder.out, &field.as_ref().unwrap_or(element).name);
             encoder.cell(cell);
         }
         let len = out.len() - start;
@@ -167,10 +172,14 @@ impl<'a> EncodedDelta<'a> {
         let mut delta = Delta::new(self.database, self.key);
         delta.head = decoder.head()?;
         while !decoder.is_done() {
-            let kind = Kind::from_byte(decoder.reader.byte()?)?;
-            let name = Bytes::from_slice(decoder.reader.bytes()?);
+            let code = decoder.reader.byte()?;
+            let name = decoder.reader.bytes()?;
+            let element = match code {
+                FIELD_EXPIRY => Element { kind: Kind::Hash, name: FieldExpiry::name(name) },
+                _ => Element { kind: Kind::from_byte(code)?, name: Bytes::from_slice(name) },
+            };
             let cell = decoder.cell().filter(|cell| !cell.is_hidden())?;
-            delta.cells.push((Element { kind, name }, cell));
+            delta.cells.push((element, cell));
         }
         Some(delta)
     }

@@ -174,7 +174,13 @@ impl OpenKey<'_> {
                 &mut names.map(|name| cell_name(&Element { kind, name: Bytes::from_slice(name) })),
             );
         }
+        let may_have_orphans = kind == Kind::Hash && self.status.has_field_expiries;
         for operation in operations.drain(..) {
+            if may_have_orphans
+                && let Operation::Assign { name, .. } | Operation::Add { name, .. } = &operation
+            {
+                Box::pin(self.remove_expiry_of(name)).await?;
+            }
             self.operate(kind, operation).await?;
             self.db.store().pause().await;
         }

@@ -3,6 +3,7 @@
 use ferrokit_redis::Result;
 
 use super::OpenKey;
+use super::field_expiries::is_expiration;
 use super::loading::PREFETCHED_CELLS;
 use super::open::Loss;
 use super::patches::is_patch;
@@ -33,6 +34,9 @@ impl OpenKey<'_> {
         }
         if let Some(rescue) = self.plan_rescue(delta) {
             loss = Box::pin(self.rescue(&rescue)).await?;
+        }
+        if delta.cells.iter().any(is_expiration) {
+            Box::pin(self.rescue_fields(delta)).await?;
         }
         let retraction = self.plan_retraction(delta);
         self.join_parts(delta, loss).await?;

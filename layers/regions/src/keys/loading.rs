@@ -9,7 +9,7 @@ use super::OpenKey;
 use super::open::Loss;
 use super::status::{cell_name, element_of};
 use crate::crdt::wire::damaged;
-use crate::crdt::{Bytes, Cell, Element, Kind};
+use crate::crdt::{Bytes, Cell, Element, FieldExpiry, Kind};
 use crate::state::Phase;
 use crate::views::Scanned;
 
@@ -38,6 +38,19 @@ impl Slot {
     pub(super) fn note_change(&mut self, is_changed: bool) {
         self.is_changed |= is_changed;
         self.is_stale |= is_changed;
+    }
+
+    /// What the key is to show for a revealed cell.
+    pub(super) fn value(&self) -> Option<Bytes> {
+        if !self.element.is_expiry() {
+            return self.cell.value();
+        }
+        FieldExpiry::of(&self.cell).filter(|it| it.deadline().is_some()).map(FieldExpiry::encode)
+    }
+
+    /// Whether it makes the key exist with its kind. The expiry of a field does not.
+    pub(super) fn is_part_of_value(&self) -> bool {
+        self.cell.is_live() && !self.element.is_expiry()
     }
 
     /// Whether its value is the one that it leaves out.
@@ -266,7 +279,7 @@ impl OpenKey<'_> {
     pub(super) async fn compare(&mut self, index: usize) -> Result<()> {
         let shown = self.read_element(index).await?;
         let slot = self.slot(index);
-        slot.is_stale = slot.cell.value() != shown;
+        slot.is_stale = slot.value() != shown;
         Ok(())
     }
 

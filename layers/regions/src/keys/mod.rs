@@ -15,6 +15,7 @@ mod apply;
 mod capture;
 mod expiry;
 mod export;
+mod field_expiries;
 mod join;
 mod loading;
 mod locked;
@@ -34,7 +35,7 @@ mod writing;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use ferrokit_engine::{KeyspaceId, WriteBatch};
+use ferrokit_engine::{KeyspaceId, UnixMillis, WriteBatch};
 use ferrokit_primitives::lock;
 use ferrokit_redis::Refusal;
 use ferrokit_redis::shared::{Boxed, Commit, Replicator, SharedKeys};
@@ -49,7 +50,7 @@ use self::settle::Settling;
 use crate::crdt::Epoch;
 use crate::log::Log;
 use crate::shadows::Budget;
-use crate::state::Local;
+use crate::state::{Local, Phase};
 
 /// Chooses keys by their database and name.
 pub type KeyFilter<'a> = dyn Fn(KeyspaceId, &[u8]) -> bool + Send + Sync + 'a;
@@ -124,5 +125,11 @@ impl Replicator for Keys {
 
     fn end(&self, number: u64, is_written: bool) {
         self.log.end(number, is_written);
+    }
+
+    /// A store that copies may have outdated deadlines, and its removals would reach all regions. So
+    /// would those of a clock that is far ahead.
+    fn may_expire_fields(&self, now: UnixMillis) -> bool {
+        self.local.phase() == Phase::Live && !self.local.is_expired_early(now)
     }
 }

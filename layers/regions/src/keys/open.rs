@@ -98,7 +98,7 @@ impl<'a> OpenKey<'a> {
         outbox.slots.clear();
         Ok(Self {
             keys,
-            db,
+            db: db.with_stored_fields(),
             key,
             outbox,
             batch,
@@ -230,6 +230,7 @@ impl<'a> OpenKey<'a> {
                 slot.cell.hide();
             }
             self.status.has_runs |= slot.cell.has_live_runs();
+            self.status.has_field_expiries |= slot.element.is_expiry();
             self.is_changed |= !self.shadow.exists();
             scratch.clear();
             slot.cell.encode(scratch);

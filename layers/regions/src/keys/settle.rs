@@ -223,6 +223,9 @@ impl OpenKey<'_> {
             self.load_checked(element).await?;
         }
         self.show().await?;
+        if self.status.has_field_expiries && !self.has_lapsed {
+            Box::pin(self.remove_settled_orphans()).await?;
+        }
         for slot in &mut self.outbox.slots.list {
             // The stored cell must lose what a removal covers before the head forgets that.
             slot.is_changed |= slot.is_pruned | slot.cell.settle(self.now, &self.head);
@@ -259,7 +262,8 @@ impl OpenKey<'_> {
         let shown = self.shown_kind();
         if self.status.is_mixed {
             let reach = Reach::Cells;
-            self.gather(reach, 1, &|it| it.cell.is_live() && Some(it.element.kind) > shown).await?;
+            self.gather(reach, 1, &|it| it.is_part_of_value() && Some(it.element.kind) > shown)
+                .await?;
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use super::loading::{Reach, Slot};
 use super::open::Loss;
 use super::{OpenKey, Shown};
 use crate::crdt::wire::damaged;
-use crate::crdt::{Bytes, Kind};
+use crate::crdt::{Bytes, FieldExpiry, Kind};
 use crate::views::{Operation, Update};
 
 /// A value that loses more elements is built anew, because new pages need not fit into one batch.
@@ -54,6 +54,10 @@ impl OpenKey<'_> {
         if !loses_bases && let Some(elements) = self.few_elements(self.shown_kind()).await? {
             for element in &elements {
                 self.load_if(element, &is_stale).await?;
+                // The hash does not show an expiry that has no deadline.
+                if let Some(expiry) = element.expiry().filter(|_| self.status.has_field_expiries) {
+                    self.load_if(&expiry, &is_stale).await?;
+                }
             }
             return Ok(());
         }
@@ -74,7 +78,7 @@ impl OpenKey<'_> {
 
     /// The kind with precedence among the loaded cells.
     fn top_kind(&self) -> Option<Kind> {
-        self.slots().iter().filter(|it| it.cell.is_live()).map(|it| it.element.kind).max()
+        self.slots().iter().filter(|it| it.is_part_of_value()).map(|it| it.element.kind).max()
     }
 
     async fn write_value(&mut self) -> Result<()> {
@@ -89,7 +93,7 @@ impl OpenKey<'_> {
         self.status.is_mixed &= !is_anew;
         for slot in &mut self.outbox.slots.list {
             let is_other = Some(slot.element.kind) != kind && slot.cell.is_live();
-            self.status.is_mixed |= is_other;
+            self.status.is_mixed |= is_other && slot.is_part_of_value();
             // The shadow must get the value that the key no longer shows.
             slot.is_changed |= is_other && is_anew;
         }
@@ -140,6 +144,8 @@ impl OpenKey<'_> {
     async fn put_elements(&mut self, kind: Kind) -> Result<()> {
         if kind == Kind::Json {
             Box::pin(self.repair_orphans()).await?;
+        } else if kind == Kind::Hash && self.status.has_field_expiries {
+            Box::pin(self.load_expiries()).await?;
         }
         for _ in 0..VIEW_REPAIRS_MAX {
             let updates = self.take_updates(kind);
@@ -147,7 +153,8 @@ impl OpenKey<'_> {
                 return Ok(());
             }
             let repairs = self.views.of(kind).put(&mut self.db, self.key, &updates).await?;
-            if kind <= Kind::Hash && updates[0].value.is_some() {
+            let is_expiry = FieldExpiry::field_in(&updates[0].name).is_some();
+            if kind <= Kind::Hash && updates[0].value.is_some() && !is_expiry {
                 // The outcome needs no read: only a string loses its deadline.
                 let kept = self.shown.filter(|_| kind != Kind::String);
                 self.shown = kept.or(Some(Shown { kind, deadline: None }));
@@ -167,7 +174,7 @@ impl OpenKey<'_> {
             if std::mem::take(&mut slot.is_stale) {
                 updates.push(Update {
                     name: Bytes::from_slice(&slot.element.name),
-                    value: slot.cell.value(),
+                    value: slot.value(),
                 });
             }
         }

@@ -18,6 +18,8 @@ const HAS_RUNS: u8 = 1;
 const IS_MIXED: u8 = 2;
 const HAS_SINCE: u8 = 4;
 const HAS_RESCUED: u8 = 8;
+const HAS_FIELD_EXPIRIES: u8 = 16;
+const ALL_FLAGS: u8 = HAS_RUNS | IS_MIXED | HAS_SINCE | HAS_RESCUED | HAS_FIELD_EXPIRIES;
 
 #[derive(Debug, Default)]
 pub(super) struct KeyStatus {
@@ -29,6 +31,8 @@ pub(super) struct KeyStatus {
     pub(super) is_mixed: bool,
     /// This store has assigned expired elements again.
     pub(super) has_rescued: bool,
+    /// Some cell may be the expiry of a field.
+    pub(super) has_field_expiries: bool,
     /// The last epoch in which the key was queued for settling.
     pub(super) queued: Epoch,
     /// When the key last began in this store, if that is known.
@@ -42,7 +46,8 @@ impl KeyStatus {
             u8::from(self.has_runs) * HAS_RUNS
                 + u8::from(self.is_mixed) * IS_MIXED
                 + u8::from(self.since.is_some()) * HAS_SINCE
-                + u8::from(self.has_rescued) * HAS_RESCUED,
+                + u8::from(self.has_rescued) * HAS_RESCUED
+                + u8::from(self.has_field_expiries) * HAS_FIELD_EXPIRIES,
         );
         out.push(self.kind.map_or(0, |kind| kind as u8 + 1));
         put_number(out, self.queued.0);
@@ -59,9 +64,7 @@ impl KeyStatus {
     }
 
     pub(super) fn take(reader: &mut Reader<'_>) -> Option<Self> {
-        let flags = reader
-            .byte()
-            .filter(|flags| *flags <= HAS_RUNS | IS_MIXED | HAS_SINCE | HAS_RESCUED)?;
+        let flags = reader.byte().filter(|flags| *flags <= ALL_FLAGS)?;
         let kind = match reader.byte()? {
             0 => None,
             code => Some(Kind::from_byte(code - 1)?),
@@ -71,6 +74,7 @@ impl KeyStatus {
             has_runs: flags & HAS_RUNS != 0,
             is_mixed: flags & IS_MIXED != 0,
             has_rescued: flags & HAS_RESCUED != 0,
+            has_field_expiries: flags & HAS_FIELD_EXPIRIES != 0,
             queued: Epoch(reader.number()?),
             since: if flags & HAS_SINCE == 0 { None } else { Some(UnixMillis(reader.number()?)) },
             note: Bytes::from_slice(reader.bytes()?),

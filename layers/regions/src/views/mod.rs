@@ -3,6 +3,7 @@
 //! A view knows nothing of cells. It reads and writes an ordinary value, and translates the changes
 //! of commands.
 
+mod hashes;
 mod json;
 mod lists;
 mod side;
@@ -169,7 +170,7 @@ pub fn view_of(kind: Kind) -> Box<dyn View> {
         Kind::String => Box::new(strings::Strings),
         Kind::Set => Box::new(tables::Table::Set),
         Kind::SortedSet => Box::new(tables::Table::SortedSet),
-        Kind::Hash => Box::new(tables::Table::Hash),
+        Kind::Hash => Box::new(hashes::Hashes),
 
         Kind::List => Box::<lists::ListView>::default(),
         Kind::Stream => Box::<streams::StreamView>::default(),

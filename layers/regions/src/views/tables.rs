@@ -1,4 +1,4 @@
-//! Hashes, sets and sorted sets. A member of a set has an empty value, and a score is a text.
+//! Sets and sorted sets. A member of a set has an empty value, and a score is a text.
 
 use async_trait::async_trait;
 use ferrokit_redis::changes::Item;
@@ -10,11 +10,10 @@ use super::{Operation, Scanned, Update, View, Written, no_merge};
 use crate::crdt::Bytes;
 use crate::crdt::wire::damaged;
 
-const SCANNED_AT_ONCE: usize = 128;
+pub(super) const SCANNED_AT_ONCE: usize = 128;
 
 #[derive(Clone, Copy)]
 pub(super) enum Table {
-    Hash,
     Set,
     SortedSet,
 }
@@ -24,19 +23,14 @@ impl View for Table {
     async fn capture(&mut self, written: Written<'_>, out: &mut Vec<Operation>) -> Result<()> {
         for change in written.changes {
             match change.command {
-                "hset" | "hdel" | "sadd" | "srem" | "zadd" | "zrem" => {}
-                "hpexpireat" | "hpersist" => {
-                    return Err(no_merge(written.key, "the expiry of a field"));
-                }
+                "sadd" | "srem" | "zadd" | "zrem" => {}
                 other => return Err(no_merge(written.key, &other.to_uppercase())),
             }
             let mut increment = None;
             for item in change.items() {
                 match item {
                     Item::Increment(found) => increment = Some(found),
-                    Item::Put(name, value)
-                    | Item::Scored(name, value)
-                    | Item::Unchanged(name, value) => {
+                    Item::Scored(name, value) | Item::Unchanged(name, value) => {
                         out.push(Operation::storing(name, value, increment.take()));
                     }
                     Item::Added(name) => out.push(Operation::storing(name, &[], None)),
@@ -54,9 +48,6 @@ impl View for Table {
         let mut value = None;
         let names = &[name];
         match self {
-            Self::Hash => {
-                db.hash_get(key, names, &mut |it| value = it.map(Bytes::from_slice)).await?
-            }
             Self::Set => db.set_contains(key, names, &mut |it| value = it.then(Bytes::new)).await?,
             Self::SortedSet => {
                 db.sorted_set_scores(key, names, &mut |it| value = it.map(text_of)).await?;
@@ -66,21 +57,20 @@ impl View for Table {
     }
 
     async fn scan(&mut self, db: &mut Db<'_>, key: &[u8], cursor: &[u8]) -> Result<Scanned> {
-        let cursor = cursor.try_into().map_or(0, u64::from_le_bytes);
+        let cursor = cursor_in(cursor);
         let mut elements = Vec::new();
         let mut keep = |name: &[u8], value: &[u8]| {
             elements.push((Bytes::from_slice(name), Bytes::from_slice(value)));
         };
         let count = SCANNED_AT_ONCE;
         let next = match self {
-            Self::Hash => db.hash_scan(key, cursor, count, &mut keep).await?,
             Self::Set => db.set_scan(key, cursor, count, &mut |name| keep(name, &[])).await?,
             Self::SortedSet => {
                 let mut visit = |name: &[u8], score, _| keep(name, &text_of(score));
                 db.sorted_set_scan(key, cursor, count, &mut visit).await?
             }
         };
-        Ok(Scanned { elements, next: (next != 0).then(|| Bytes::from_slice(&next.to_le_bytes())) })
+        Ok(Scanned { elements, next: cursor_of(next) })
     }
 
     async fn put(
@@ -111,7 +101,6 @@ impl View for Table {
 impl Table {
     async fn add(self, db: &mut Db<'_>, key: &[u8], elements: &[(&[u8], &[u8])]) -> Result<()> {
         match self {
-            Self::Hash => db.hash_set(key, elements).await.map(drop),
             Self::Set => {
                 let members: Vec<_> = elements.iter().map(|(name, _)| *name).collect();
                 db.set_add(key, &members).await.map(drop)
@@ -128,11 +117,20 @@ impl Table {
 
     async fn remove(self, db: &mut Db<'_>, key: &[u8], names: &[&[u8]]) -> Result<usize> {
         match self {
-            Self::Hash => db.hash_remove(key, names).await,
             Self::Set => db.set_remove(key, names).await,
             Self::SortedSet => db.sorted_set_remove(key, names).await,
         }
     }
+}
+
+/// The cursor of a table in that of a view.
+pub(super) fn cursor_in(cursor: &[u8]) -> u64 {
+    cursor.try_into().map_or(0, u64::from_le_bytes)
+}
+
+/// The inverse of [`cursor_in`]. `None` at the end of the table.
+pub(super) fn cursor_of(next: u64) -> Option<Bytes> {
+    (next != 0).then(|| Bytes::from_slice(&next.to_le_bytes()))
 }
 
 fn text_of(score: f64) -> Bytes {

@@ -224,21 +224,17 @@ fn a_refused_command_leaves_its_transaction_alone() {
         let mut scope = outside.begin(KeySet::all()).await;
         let mut db = outside.within(&mut scope);
         db.hash_set(b"sh", &[(b"f", b"1")]).await?;
-        db.copy(b"sh", (DATABASE, b"hash"), false).await?;
-        db.hash_expire(b"hash", &[b"f"], LATER, Default::default()).await?;
         db.array_set(b"array", 0, &[b"1"]).await?;
         db.at(KeyspaceId(1)).flush().await?;
-        assert_refused(db.hash_expire(b"sh", &[b"f"], LATER, Default::default()).await);
         assert_refused(db.array_set(b"sa", 0, &[b"1"]).await);
         assert_refused(db.rename(b"array", b"sa", false).await);
-        assert_refused(db.rename(b"hash", b"sa", false).await);
         assert_refused(db.flush().await);
         assert_refused(db.swap(KeyspaceId(1), DATABASE).await);
         outside.commit(scope).await
     });
     committed.unwrap();
     assert_eq!(replicator.take(), ["hset sh f=1 absent"]);
-    assert_eq!(store.refused_shared_writes(), 6);
+    assert_eq!(store.refused_shared_writes(), 4);
 }
 
 #[test]

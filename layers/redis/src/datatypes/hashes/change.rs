@@ -3,7 +3,7 @@
 use ferrokit_engine::UnixMillis;
 use ferrokit_protocol::refusal::Result;
 
-use super::{describe_expiry, put_all, remove_field, times};
+use super::{Amount, describe_expiry, describe_increment, put_all, remove_field, times};
 use crate::collection::Collection;
 use crate::collection::sections::FIELDS;
 use crate::listeners::events::{Event, EventClass, Subkeys};
@@ -45,7 +45,7 @@ pub(super) struct HashChange<'h, 'c> {
 
 impl<'h, 'c> HashChange<'h, 'c> {
     pub(super) fn new(hash: &'h mut Collection<'c>) -> Self {
-        let now = hash.now();
+        let now = hash.field_time();
         let [put, changed, expired] = Default::default();
         Self { hash, now, changes: 0, has_replaced_expired: false, put, changed, expired }
     }
@@ -98,6 +98,8 @@ impl<'h, 'c> HashChange<'h, 'c> {
             times::replace(self.hash, field, old, new).await?;
             if new.is_some() {
                 describe_expiry(self.hash, field, new);
+            } else if old.is_some() {
+                self.hash.describe_unchanged("hpersist", field, &[]);
             }
             added += usize::from(has_expired);
             self.has_replaced_expired |= has_expired;
@@ -133,9 +135,29 @@ impl<'h, 'c> HashChange<'h, 'c> {
         if self.has_passed(old) || !remove_field(self.hash, field, &[]).await? {
             return Ok(false);
         }
+        if old.is_some() {
+            // The replicator learns that an expiry goes with the field.
+            self.hash.describe_unchanged("hdel", field, &[]);
+        }
         self.count_change(field);
         times::replace(self.hash, field, old, None).await?;
         Ok(true)
+    }
+
+    /// Tells the replicator that the next put is an increment. A field that has expired is removed
+    /// first, so that no region adds to its value.
+    pub(super) async fn describe_increment(&mut self, field: &[u8], amount: Amount) -> Result<()> {
+        if !self.hash.is_shared() {
+            return Ok(());
+        }
+        let old = times::get(self.hash, field).await?;
+        if self.has_passed(old) {
+            remove_field(self.hash, field, &[times::CAUSE]).await?;
+            times::replace(self.hash, field, old, None).await?;
+            self.has_replaced_expired = true;
+            self.expired.extend(self.hash.store().subkeys([field]));
+        }
+        describe_increment(self.hash, field, amount).await
     }
 
     fn count_change(&mut self, field: &[u8]) {

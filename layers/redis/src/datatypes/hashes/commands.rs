@@ -438,10 +438,10 @@ async fn update<T: AsRef<[u8]> + Send + Sync>(
     compute: impl FnOnce(Option<&[u8]>) -> Result<T> + Send,
 ) -> Result<T> {
     if has_field_expiries(hash) {
-        hash.check_no_field_expiries()?;
         let expiring = async {
             let mut change = HashChange::new(hash);
             let value = compute(change.value(field).await?)?;
+            change.describe_increment(field, amount).await?;
             change.put_all(&[(field, value.as_ref())], Expiry::Keep).await?;
             change.commit(&[event]).await.map(|()| value)
         };
@@ -461,8 +461,9 @@ fn set_expiring<'a>(
     fields: &'a [(&[u8], &[u8])],
 ) -> Boxed<'a, usize> {
     Box::pin(async move {
+        let expiry = if hash.has_stored_fields() { Expiry::Keep } else { Expiry::Remove };
         let mut change = HashChange::new(hash);
-        let added = change.put_all(fields, Expiry::Remove).await?;
+        let added = change.put_all(fields, expiry).await?;
         change.commit(&["hset"]).await?;
         Ok(added)
     })

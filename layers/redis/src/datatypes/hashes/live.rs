@@ -27,7 +27,7 @@ pub(crate) async fn for_each_expiring(
     if !times::has_field_expiries(hash) {
         return FIELDS.for_each(hash, &mut |it| visit(it.key, it.value, None)).await;
     }
-    let now = hash.now();
+    let now = hash.field_time();
     Box::pin(scan(hash, now, 0, usize::MAX, &|_| true, visit)).await.map(drop)
 }
 

@@ -23,6 +23,8 @@ use crate::listeners::events::Subkeys;
 
 const BY_FIELD: Tree = Tree(1);
 const BY_TIME: Tree = Tree(2);
+/// Marks the removal of a field that has expired.
+pub(super) const CAUSE: Item<'_> = Item::cause("expired");
 const TIME_BYTES: usize = 8;
 /// One removal of expired fields takes no further field once their names have so many bytes.
 const REMOVED_BYTES_MAX: usize = 128 << 10;
@@ -37,7 +39,7 @@ pub(crate) fn has_field_expiries(hash: &Collection<'_>) -> bool {
 #[inline]
 pub(super) fn now_if_due(hash: &Collection<'_>) -> Option<UnixMillis> {
     let deadline = hash.deadline()?;
-    Some(hash.now()).filter(|now| deadline <= *now)
+    Some(hash.field_time()).filter(|now| deadline <= *now)
 }
 
 /// The stored expiry of a field, which may have passed.
@@ -107,16 +109,18 @@ pub(crate) async fn remove_expired(
     removed: &mut Subkeys,
 ) -> Result<bool> {
     let expired = count_expired(hash, now).await?;
-    if expired == 0 {
+    if expired == 0 || !hash.may_remove_expired_fields(now) {
         return Ok(false);
     }
-    if expired == FIELDS.len(hash) && !hash.store().tells_of_subkeys() {
+    // Another region may have given one of the fields a longer life.
+    let needs_names = hash.is_shared() || hash.store().tells_of_subkeys();
+    if expired == FIELDS.len(hash) && !needs_names {
         hash.clear();
         return Ok(true);
     }
     let fields = fields_by_time(hash, 0..expired.min(count)).await?;
     for (done, field) in fields.iter().enumerate() {
-        remove_field(hash, field, &[Item::cause("expired")]).await?;
+        remove_field(hash, field, &[CAUSE]).await?;
         BY_FIELD.remove(hash, field).await?;
         hash.pace(done).await;
     }

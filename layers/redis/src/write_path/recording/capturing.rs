@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use ferrokit_engine::{BatchOp, WriteBatch};
+use ferrokit_engine::{BatchOp, UnixMillis, WriteBatch};
 use ferrokit_protocol::refusal::Result;
 
 use crate::concurrency::Boxed;
@@ -27,6 +27,8 @@ pub(crate) trait Capturer: Send + Sync {
     ) -> Boxed<'a, Option<u64>>;
 
     fn end(&self, number: u64, is_written: bool);
+
+    fn may_expire_fields(&self, now: UnixMillis) -> bool;
 }
 
 /// The changes of one commit for the replicator, and what that adds to the batch.

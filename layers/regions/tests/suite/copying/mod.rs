@@ -5,7 +5,7 @@ mod pair;
 
 use std::sync::Arc;
 
-use ferrokit_engine::{KeyspaceId, UnixMillis};
+use ferrokit_engine::KeyspaceId;
 use ferrokit_redis::{ClientId, Tally, WatchList};
 use ferrokit_regions::Scope;
 use ferrokit_regions::copying::{Receiver, Source, check_shareable};
@@ -46,6 +46,10 @@ fn a_restored_store_keeps_only_its_late_changes() {
         ("SET k 1 PXAT 50", "PEXPIREAT k 90", "INCRBY k 1", "2 @90"),
         ("SET k 1 PXAT 90", "", "PEXPIREAT k 50", "1 @50"),
         ("SET k 1 PXAT 90", "", "PEXPIREAT k 5", "1 @90"),
+        ("HSET k f 1", "HPEXPIREAT k f 90", "", "hash f=1~90"),
+        ("HSETEX k f 1 50", "HPERSIST k f", "", "hash f=1"),
+        ("HSETEX k f 1 5", "HPEXPIREAT k f 90", "", "hash f=1~90"),
+        ("HSETEX k f 1 90", "", "HPEXPIREAT k f 50", "hash f=1~50"),
         (
             r#"JSON.SET k $ {"a":{"b":1}}"#,
             "JSON.SET k $.a 2",
@@ -57,11 +61,24 @@ fn a_restored_store_keeps_only_its_late_changes() {
             let mut pair = restored(backup, backup_age, since, source_age);
             run(&pair.own, late);
             pair.pass(10);
+            pair.own.expire();
             pair.begin(Scope::all());
             pair.complete();
             assert_eq!(pair.agreed(&["k"]), [expected], "{backup}; {since}; {late}; {source_age}");
         }
     }
+}
+
+#[test]
+fn a_store_removes_no_expired_field_while_it_copies() {
+    let mut pair = restored("HSETEX k f 1 5", 4, "HPEXPIREAT k f 90", 9);
+    pair.pass(10);
+    pair.begin(Scope::all());
+    while pair.step() {
+        pair.own.expire();
+    }
+    pair.complete();
+    assert_eq!(pair.agreed(&["k"]), ["hash f=1~90"]);
 }
 
 #[test]
@@ -72,6 +89,8 @@ fn a_joiner_adds_its_data_and_takes_nothing_away() {
         ("SET k theirs", "", "SET k own PXAT 50", "own"),
         ("SET k theirs PXAT 50", "", "SET k own PXAT 90", "own @90"),
         ("SET k theirs", "SET k own", "DEL k", "theirs"),
+        ("HSET k f theirs", "HSETEX k f own 50, HSETEX k g own 50", "", "hash f=theirs g=own~50"),
+        ("HSETEX k f theirs 50", "HSETEX k f own 90", "", "hash f=theirs~50"),
         ("SET k theirs", "HSET k a 1", "HSET k b 1", "theirs"),
         ("SADD k a, PEXPIREAT k 50", "", "SET k own", "set a @50"),
         ("SADD k a b", "SADD k a c d", "SREM k a d, PEXPIREAT k 50", "set a b c"),
@@ -238,10 +257,9 @@ fn a_key_without_a_merge_rule_is_named() {
         let mut db = store.db(KeyspaceId(5), ClientId(0), &mut tally);
         host.wait(db.hash_set(b"visit", &[(b"field", b"value")])).unwrap();
         host.wait(check_shareable(store, &Scope::all())).unwrap();
-        let deadline = UnixMillis(START.0 + 1000);
-        host.wait(db.hash_expire(b"visit", &[b"field"], deadline, Default::default())).unwrap();
+        host.wait(db.array_set(b"visits", 0, &[b"1"])).unwrap();
         host.wait(check_shareable(store, &Scope::new(&[], &[b"other".to_vec()]))).unwrap();
         let refusal = host.wait(check_shareable(store, &Scope::all())).unwrap_err();
-        assert!(refusal.into_text().starts_with("NOMERGE the key 'visit'"));
+        assert!(refusal.into_text().starts_with("NOMERGE the key 'visits'"));
     });
 }

@@ -9,8 +9,9 @@ use ferrokit_engine::UnixMillis;
 use ferrokit_json as json;
 use ferrokit_redis::decimal::Number;
 use ferrokit_redis::dump::Contents;
-use ferrokit_redis::types::AnyContents;
-use ferrokit_redis::{Condition, Db, End, Expiry, KeySet, Refusal, Result, SetOptions};
+use ferrokit_redis::hashes::FieldSetOptions;
+use ferrokit_redis::types::{AnyContents, KeyType};
+use ferrokit_redis::{Condition, Db, End, Expiry, KeySet, Refusal, Result, SetOptions, Type};
 
 use super::START;
 use super::sequences::{run_list, run_stream, show_stream};
@@ -70,6 +71,15 @@ async fn run_collection(db: &mut Db<'_>, name: &str, key: &[u8], words: &[&[u8]]
         ("HSET", [field, value]) => db.hash_set(key, &[(field, value)]).await.map(drop),
         ("HDEL", fields) => db.hash_remove(key, fields).await.map(drop),
         ("HINCRBY", [field, by]) => db.hash_incr_by(key, field, parse(by)).await.map(drop),
+        ("HPEXPIREAT", [field, at]) => {
+            db.hash_expire(key, &[field], deadline(at), Default::default()).await.map(drop)
+        }
+        ("HPERSIST", fields) => db.hash_persist(key, fields).await.map(drop),
+        ("HSETEX", [field, value, at]) => {
+            let mut options = FieldSetOptions::default();
+            options.expiry = Expiry::At(deadline(at));
+            db.hash_set_with(key, &[(field, value)], &options).await.map(drop)
+        }
         ("SADD", members) => db.set_add(key, members).await.map(drop),
         ("SREM", members) => db.set_remove(key, members).await.map(drop),
         ("ZADD", [score, member]) => {
@@ -106,6 +116,9 @@ async fn run_json(db: &mut Db<'_>, name: &str, key: &[u8], arguments: &[&[u8]]) 
 
 pub(crate) async fn show(db: &mut Db<'_>, key: &[u8]) -> Result<String> {
     let value = match db.peek_any_contents(key).await? {
+        _ if db.type_of(key).await? == Some(KeyType::Builtin(Type::Hash)) => {
+            show_hash(db, key).await?
+        }
         None => "nil".to_owned(),
         Some(AnyContents::Builtin(Contents::String(string))) if string.starts_with(b"HYLL") => {
             // APPEND can damage it.
@@ -127,6 +140,21 @@ pub(crate) async fn show(db: &mut Db<'_>, key: &[u8]) -> Result<String> {
     })
 }
 
+/// The deadline of a field follows a `~`.
+async fn show_hash(db: &mut Db<'_>, key: &[u8]) -> Result<String> {
+    let mut fields = Vec::new();
+    let mut keep = |name: &[u8], value: &[u8]| fields.push((name.to_vec(), value.to_vec()));
+    db.hash_scan(key, 0, usize::MAX, &mut keep).await?;
+    let mut shown = Vec::new();
+    for (name, value) in fields {
+        let deadline = db.hash_expire_times(key, &[&name]).await?[0].flatten();
+        let deadline = deadline.map_or(String::new(), |at| format!("~{}", at.0 - START.0));
+        shown.push(format!("{}={}{deadline}", name.escape_ascii(), value.escape_ascii()));
+    }
+    shown.sort();
+    Ok(format!("hash {}", shown.join(" ")))
+}
+
 fn show_contents(contents: &Contents) -> String {
     let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
     let sorted = |kind: &str, mut elements: Vec<String>| {
@@ -139,10 +167,7 @@ fn show_contents(contents: &Contents) -> String {
             format!("list {}", Vec::from_iter(items.iter().map(text)).join(" "))
         }
         Contents::Set(members) => sorted("set", members.iter().map(text).collect()),
-        Contents::Hash(fields) => {
-            let fields = fields.pairs().map(|(name, it)| format!("{}={}", text(name), text(it)));
-            sorted("hash", fields.collect())
-        }
+        Contents::Hash(_) => unreachable!("it lacks the deadlines of the fields"),
         Contents::SortedSet(members, scores) => {
             let members = members.iter().zip(scores);
             sorted("zset", members.map(|(name, it)| format!("{}={it}", text(name))).collect())

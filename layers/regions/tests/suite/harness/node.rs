@@ -132,6 +132,11 @@ impl Node {
         while self.host.wait(self.keys.settle_step(&self.store, &|_, _| true)).unwrap() {}
     }
 
+    /// Removes the fields that have expired.
+    pub(crate) fn expire(&self) {
+        self.host.wait(self.store.run_expiry_cycle(1000)).unwrap();
+    }
+
     pub(crate) fn shadow_entries(&self) -> u64 {
         self.host.wait(shadows::entry_count(&self.store)).unwrap()
     }

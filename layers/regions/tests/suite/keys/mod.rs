@@ -1,6 +1,7 @@
 //! Timelines of capture, joins, repairs and settling.
 
 mod expiry;
+mod field_expiries;
 mod joins;
 mod large;
 mod patches;

@@ -20,6 +20,8 @@ const STRINGS: &[&str] = &[
 ];
 const LONG_STRINGS: &[&str] = &["SETRANGE k 410# %", "SETRANGE k 41## %", "APPEND k #"];
 const HASHES: &[&str] = &["HSET k % #", "HINCRBY k % #", "HDEL k %"];
+const FIELD_EXPIRIES: &[&str] =
+    &["HPEXPIREAT k % @", "HPEXPIREAT k % @", "HSETEX k % # @", "HPERSIST k %"];
 const SETS: &[&str] = &["SADD k % %", "SREM k %"];
 const SORTED_SETS: &[&str] = &["ZADD k # %", "ZINCRBY k 0.# %", "ZREM k %", "ZPOPMIN k"];
 const LISTS: &[&str] = &["RPUSH k % #", "LPUSH k %", "LPOP k 1", "LREM k 0 %"];
@@ -64,6 +66,16 @@ fn patches_converge_under_expiry_and_skew() {
 #[test]
 fn hashes_converge_under_expiry_and_skew() {
     check(&[HASHES], true);
+}
+
+#[test]
+fn fields_converge_under_their_own_expiry_and_skew() {
+    check(&[HASHES, FIELD_EXPIRIES], true);
+}
+
+#[test]
+fn fields_that_expire_converge_beside_other_types() {
+    check(&[HASHES, FIELD_EXPIRIES, FIELD_EXPIRIES, STRINGS, LISTS], true);
 }
 
 #[test]
@@ -116,6 +128,10 @@ impl Workload for Mixed {
                 let leap = turn.pick(&[5, 20, 100, 8000]);
                 turn.node.machine.clock().set_wall(UnixMillis(now(turn.node).0 + leap));
             }
+        }
+        if self.types.contains(&FIELD_EXPIRIES) && turn.random.random() {
+            turn.note("expires fields");
+            turn.node.expire();
         }
         let commands: Vec<_> = (0..turn.pick(&[1, 1, 1, 3])).map(|_| self.command(turn)).collect();
         let text = commands.join("; ");
