@@ -69,7 +69,7 @@ impl Mover<'_> {
     ) -> Result<bool> {
         let Some(field) = element.expiring_field() else { return Ok(false) };
         let is_late = cell.assignments.iter().any(|it| self.is_late(&it.stamp));
-        let has_expired = FieldExpiry::of(cell) == Some(FieldExpiry::Passed);
+        let has_expired = FieldExpiry::has_passed_in(cell);
         if !is_late || !has_expired || open.cell(&field).await?.is_live() {
             return Ok(false);
         }

@@ -25,6 +25,12 @@ impl FieldExpiry {
         cell.assignments.iter().filter_map(|it| it.value.as_deref()).map(Self::decode).max()
     }
 
+    /// Whether some region has found the field expired. A longer life may count beside that.
+    pub(crate) fn has_passed_in(cell: &Cell) -> bool {
+        let mut values = cell.assignments.iter().filter_map(|it| it.value.as_deref());
+        values.any(|value| Self::decode(value) == Self::Passed)
+    }
+
     /// What a hash shows of it.
     pub(crate) fn deadline(self) -> Option<UnixMillis> {
         if let Self::At(deadline) = self { Some(deadline) } else { None }

@@ -4,10 +4,11 @@
 //! which is an *orphan*. It counts again if a concurrent write brings the field back.
 
 use ferrokit_redis::Result;
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 
 use super::OpenKey;
 use super::loading::Slot;
+use super::retraction::Retraction;
 use crate::crdt::{Bytes, Cell, Delta, Element, FieldExpiry, Kind, Rank};
 use crate::views::Operation;
 
@@ -77,7 +78,30 @@ impl OpenKey<'_> {
             }
             self.db.store().pause().await;
         }
+        self.status.has_rescued_fields |= !repairs.is_empty();
         self.repair_hash(repairs).await
+    }
+
+    /// Takes back the rescue of the fields that a command has removed or replaced elsewhere. That
+    /// command meant the rescued value, but could not name its new stamp. It precedes the join.
+    pub(super) async fn retract_fields(&mut self, delta: &Delta) -> Result<()> {
+        if self.head.clone().join(&delta.head).deletes_more {
+            return self.retract(Retraction::Key).await;
+        }
+        let expirations = delta.cells.iter().filter(|it| is_expiration(it));
+        let expired: HashSet<_> = expirations.filter_map(|(it, _)| it.expiring_field()).collect();
+        let mut removed = Vec::new();
+        for (element, arriving) in &delta.cells {
+            let is_field = element.kind == Kind::Hash && !element.is_expiry();
+            let is_rescue = arriving.assignments.iter().any(|it| it.rank == Rank::Low);
+            if is_field && !is_rescue && !expired.contains(element) {
+                let index = self.load(element).await?;
+                let is_news = self.slot(index).cell.removal.clone().join(&arriving.removal);
+                removed.extend(is_news.then_some(element));
+            }
+            self.db.store().pause().await;
+        }
+        self.retract(Retraction::Elements(removed)).await
     }
 
     /// Whether an arriving expiration is news, and leaves an expiry that has not passed.
@@ -104,5 +128,5 @@ impl OpenKey<'_> {
 
 /// Whether a cell says that its field has expired.
 pub(super) fn is_expiration((element, cell): &(Element, Cell)) -> bool {
-    element.is_expiry() && FieldExpiry::of(cell) == Some(FieldExpiry::Passed)
+    element.is_expiry() && FieldExpiry::has_passed_in(cell)
 }

@@ -35,6 +35,9 @@ impl OpenKey<'_> {
         if let Some(rescue) = self.plan_rescue(delta) {
             loss = Box::pin(self.rescue(&rescue)).await?;
         }
+        if self.status.has_rescued_fields {
+            Box::pin(self.retract_fields(delta)).await?;
+        }
         if delta.cells.iter().any(is_expiration) {
             Box::pin(self.rescue_fields(delta)).await?;
         }

@@ -32,7 +32,7 @@ impl OpenKey<'_> {
         Some(Retraction::Elements(removed.map(|(element, _)| element).collect()))
     }
 
-    /// Must follow the join.
+    /// Follows the join, if it was [planned](Self::plan_retraction).
     pub(super) async fn retract(&mut self, retraction: Retraction<'_>) -> Result<()> {
         let Retraction::Elements(elements) = retraction else { return self.retract_key().await };
         for element in elements {

@@ -19,7 +19,8 @@ const IS_MIXED: u8 = 2;
 const HAS_SINCE: u8 = 4;
 const HAS_RESCUED: u8 = 8;
 const HAS_FIELD_EXPIRIES: u8 = 16;
-const ALL_FLAGS: u8 = HAS_RUNS | IS_MIXED | HAS_SINCE | HAS_RESCUED | HAS_FIELD_EXPIRIES;
+const HAS_RESCUED_FIELDS: u8 = 32;
+const ALL_FLAGS: u8 = 63;
 
 #[derive(Debug, Default)]
 pub(super) struct KeyStatus {
@@ -33,6 +34,8 @@ pub(super) struct KeyStatus {
     pub(super) has_rescued: bool,
     /// Some cell may be the expiry of a field.
     pub(super) has_field_expiries: bool,
+    /// This store has assigned fields again that had expired on their own.
+    pub(super) has_rescued_fields: bool,
     /// The last epoch in which the key was queued for settling.
     pub(super) queued: Epoch,
     /// When the key last began in this store, if that is known.
@@ -47,7 +50,8 @@ impl KeyStatus {
                 + u8::from(self.is_mixed) * IS_MIXED
                 + u8::from(self.since.is_some()) * HAS_SINCE
                 + u8::from(self.has_rescued) * HAS_RESCUED
-                + u8::from(self.has_field_expiries) * HAS_FIELD_EXPIRIES,
+                + u8::from(self.has_field_expiries) * HAS_FIELD_EXPIRIES
+                + u8::from(self.has_rescued_fields) * HAS_RESCUED_FIELDS,
         );
         out.push(self.kind.map_or(0, |kind| kind as u8 + 1));
         put_number(out, self.queued.0);
@@ -75,6 +79,7 @@ impl KeyStatus {
             is_mixed: flags & IS_MIXED != 0,
             has_rescued: flags & HAS_RESCUED != 0,
             has_field_expiries: flags & HAS_FIELD_EXPIRIES != 0,
+            has_rescued_fields: flags & HAS_RESCUED_FIELDS != 0,
             queued: Epoch(reader.number()?),
             since: if flags & HAS_SINCE == 0 { None } else { Some(UnixMillis(reader.number()?)) },
             note: Bytes::from_slice(reader.bytes()?),

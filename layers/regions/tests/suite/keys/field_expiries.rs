@@ -60,10 +60,59 @@ fn a_field_that_one_region_extends_survives_its_expiry_in_another() {
         assert_eq!(regions[1].show("k"), "nil");
         regions.send(1, 2);
         if is_merged {
+            // The merged cells then have the longer lives too.
+            regions.send(0, 1);
             regions.merge(1, 0);
         }
         assert_ends_as(&regions, "k", "hash hits=5 user=ada~900");
     }
+}
+
+#[test]
+fn a_rescue_undoes_no_later_command_of_the_region_where_the_field_has_expired() {
+    for (later, expected) in [
+        (&["DEL k"][..], "nil"),
+        (&["DEL k", "SET k text"], "text"),
+        (&["HSET k f new", "HDEL k f"], "hash g=1"),
+        (&["HSET k f new"], "hash f=new~900 g=1"),
+    ] {
+        for is_settled in [false, true] {
+            let regions = regions_after(3, "HSET k f old; HSET k g 1", is_settled);
+            regions.run(0, "HPEXPIREAT k f 50");
+            regions.run(1, "HPEXPIREAT k f 900");
+            regions.send(1, 2);
+            regions.pass(100);
+            regions[0].expire();
+            later.iter().for_each(|command| regions.run(0, command));
+            assert_ends_as(&regions, "k", expected);
+        }
+    }
+}
+
+#[test]
+fn a_third_region_takes_back_its_rescue_of_a_deleted_field() {
+    for (removal, expected) in [("HDEL k f", "hash g=1"), ("DEL k", "nil")] {
+        let regions = regions_after(3, "HSET k f 1; HSET k g 1", true);
+        regions.run(0, "HPEXPIREAT k f 50");
+        regions.run(1, "HPEXPIREAT k f 900");
+        regions.send(1, 2);
+        regions.run(1, removal);
+        regions.pass(100);
+        regions[0].expire();
+        regions.send(0, 2);
+        assert_eq!(regions[2].show("k"), "hash f=1~900 g=1");
+        assert_ends_as(&regions, "k", expected);
+    }
+}
+
+#[test]
+fn two_regions_that_rescue_a_field_keep_it() {
+    let regions = regions_after(3, "HSETEX k f 1 50", true);
+    regions.run(1, "HPEXPIREAT k f 900");
+    regions.send(1, 2);
+    regions.pass(100);
+    regions[0].expire();
+    assert_ends_as(&regions, "k", "hash f=1~900");
 }
 
 #[test]
