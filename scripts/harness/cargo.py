@@ -1,6 +1,7 @@
 """What the scripts that call cargo share."""
 
 import json
+import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -11,6 +12,7 @@ from .project import TARGET
 # By the `links` of their crates, whose build scripts only compile C. A release that is compared may have others
 # than the checkout.
 C_LIBRARIES = ["bzip2", "lua", "lz4", "numkong", "z", "zstd"]
+LIBRARY_KINDS = {"lib", "rlib", "proc-macro"}
 # Cargo may wait for another build's lock.
 SECONDS = 3600
 
@@ -34,7 +36,11 @@ def without_c_libraries() -> list[str]:
 def linted_externs(packages: list[str]) -> list[str]:
     """Options that give rustc the libraries of these packages, as `make clippy` has last checked them."""
     crates = {package.replace("-", "_") for package in packages}
-    options = set()
+    # Cargo gives each library a folder of its own. So many options would exceed the length of an argument.
+    gathered = TARGET / "linted"
+    shutil.rmtree(gathered, ignore_errors=True)
+    gathered.mkdir()
+    options = {f"-Ldependency={gathered}"}
     for line in (TARGET / "linted.jsonl").read_text().splitlines():
         artifact = json.loads(line)
         if artifact["reason"] != "compiler-artifact" or artifact["profile"]["test"]:
@@ -42,6 +48,9 @@ def linted_externs(packages: list[str]) -> list[str]:
         target = artifact["target"]
         file = Path(artifact["filenames"][0])
         # An rlib is the copy that build scripts use.
-        if target["name"] in crates and target["kind"] in (["lib"], ["proc-macro"]) and file.suffix != ".rlib":
-            options |= {f"--extern={target['name']}={file}", f"-Ldependency={file.parent}"}
+        if not LIBRARY_KINDS.intersection(target["kind"]) or file.suffix == ".rlib":
+            continue
+        (gathered / file.name).symlink_to(file)
+        if target["name"] in crates:
+            options.add(f"--extern={target['name']}={file}")
     return sorted(options)

@@ -19,7 +19,7 @@ use ferrokit_engine::{
     BatchOp, Direction, Durability, EngineUrl, KeyRange, Result, Update, WriteBatch,
 };
 use heed::types::Bytes;
-use heed::{Database, Env, RwTxn};
+use heed::{CommitOrAbort, Database, Env, RwTxn};
 
 use crate::raw::{open_unsynced, sync_from_now_on};
 use crate::{
@@ -41,7 +41,7 @@ const MAP_BYTES: u64 = 64 << 30;
 
 struct Lmdb {
     env: Env,
-    database: Database<Bytes, Bytes>,
+    database: Database<'static, Bytes, Bytes>,
     strongest_durability: Durability,
     /// Done once commits sync.
     syncs: Once,
@@ -54,13 +54,12 @@ fn open(url: &EngineUrl, settings: &SubjectSettings) -> Result<Subject> {
     create_directory(&settings.directory)?;
     let env = open_unsynced(&settings.directory, usize_of(map_bytes), !is_synced)
         .map_err(|error| failed("lmdb.open", error))?;
-    let opened = || {
-        let mut writes = env.write_txn()?;
-        let database = env.create_database(&mut writes, None)?;
-        writes.commit()?;
-        Ok(database)
-    };
-    let database = opened().map_err(|error: heed::Error| failed("lmdb.open", error))?;
+    let created = env.write_txn().and_then(|writes| {
+        env.create_databases_and_commit(writes, |opener, writes| {
+            opener.create_database::<Bytes, Bytes>(writes, None).map(CommitOrAbort::<_, ()>::Commit)
+        })
+    });
+    let database = created.map_err(|error| failed("lmdb.open", error))?.unwrap_commit();
     let text = format!(
         "LMDB (heed {VERSION}): no cache of its own but the page cache, which only a confined run \
          limits, map of {} GiB, {}; updates: one write transaction",

@@ -49,7 +49,7 @@ fn open(url: &EngineUrl, settings: &SubjectSettings) -> Result<Subject> {
     url.finish()?;
     let is_synced = settings.durability == Durability::Synced;
     let file = open_file(&settings.directory).map_err(|error| failed("redb.open", error))?;
-    let backend = FileBackend::new(file).map_err(|error| failed("redb.open", error))?;
+    let backend = FileBackend::new(file);
     let syncs = Arc::new(AtomicBool::new(is_synced));
     let database = Builder::new()
         .set_cache_size(usize_of(settings.memory_bytes))
@@ -87,38 +87,34 @@ struct Backend {
 }
 
 impl StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         match self.syncs.load(Ordering::Acquire) {
             true => self.file.sync_data(),
             false => Ok(()),
         }
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.file.write(offset, data)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 
-    fn try_lock_range(
-        &self,
-        start: Bound<u64>,
-        end: Bound<u64>,
-    ) -> std::result::Result<bool, BackendError> {
+    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
         self.file.try_lock_range(start, end)
     }
 
@@ -126,39 +122,23 @@ impl StorageBackend for Backend {
         &self,
         start: Bound<u64>,
         end: Bound<u64>,
-    ) -> std::result::Result<bool, BackendError> {
+    ) -> Result<bool, BackendError> {
         self.file.try_lock_shared_range(start, end)
     }
 
-    fn lock_range(
-        &self,
-        start: Bound<u64>,
-        end: Bound<u64>,
-    ) -> std::result::Result<(), BackendError> {
+    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
         self.file.lock_range(start, end)
     }
 
-    fn lock_shared_range(
-        &self,
-        start: Bound<u64>,
-        end: Bound<u64>,
-    ) -> std::result::Result<(), BackendError> {
+    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
         self.file.lock_shared_range(start, end)
     }
 
-    fn unlock_range(
-        &self,
-        start: Bound<u64>,
-        end: Bound<u64>,
-    ) -> std::result::Result<(), BackendError> {
+    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
         self.file.unlock_range(start, end)
     }
 
-    fn query_lock_range(
-        &self,
-        start: Bound<u64>,
-        end: Bound<u64>,
-    ) -> std::result::Result<bool, BackendError> {
+    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
         self.file.query_lock_range(start, end)
     }
 }
@@ -275,8 +255,7 @@ impl Peer for Redb {
     ) -> Result<()> {
         let reads = self.database.begin_read().map_err(|error| failed("redb.scan", error))?;
         let table = reads.open_table(TABLE).map_err(|error| failed("redb.scan", error))?;
-        let mut entries =
-            table.range::<&[u8]>(bounds(range)).map_err(|error| failed("redb.scan", error))?;
+        let mut entries = table.range(bounds(range)).map_err(|error| failed("redb.scan", error))?;
         loop {
             let entry = match direction {
                 Direction::Forward => entries.next(),

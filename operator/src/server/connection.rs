@@ -122,7 +122,9 @@ impl Tls {
             certificates(&owner.secret_value(secret, "tls.crt").await?).context("tls.crt")?;
         let key = owner.secret_value(secret, "tls.key").await?;
         let key = PrivateKeyDer::from_pem_slice(without_mark(&key)).context("tls.key")?;
-        let builder = ClientConfig::builder().with_root_certificates(authorities);
+        let builder = ClientConfig::builder_with_provider(Arc::new(ferrokit_tls::provider()));
+        let builder = builder.with_safe_default_protocol_versions()?;
+        let builder = builder.with_root_certificates(authorities);
         let config = builder.with_client_auth_cert(chain.clone(), key)?;
         Ok(Self { connector: Arc::new(config).into(), chain })
     }
