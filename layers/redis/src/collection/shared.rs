@@ -60,6 +60,12 @@ impl Collection<'_> {
         if self.has_stored_fields() { UnixMillis(0) } else { self.now() }
     }
 
+    /// Whether a hash must go field by field when all have expired. Another region may have given
+    /// one of them a longer life.
+    pub(crate) fn needs_names_of_expired_fields(&self) -> bool {
+        self.is_shared() || self.store().tells_of_subkeys()
+    }
+
     /// Whether the fields that have expired by `now` may be removed without a command for them.
     pub(crate) fn may_remove_expired_fields(&self, now: UnixMillis) -> bool {
         !self.is_shared()

@@ -147,17 +147,24 @@ impl<'h, 'c> HashChange<'h, 'c> {
     /// Tells the replicator that the next put is an increment. A field that has expired is removed
     /// first, so that no region adds to its value.
     pub(super) async fn describe_increment(&mut self, field: &[u8], amount: Amount) -> Result<()> {
-        if !self.hash.is_shared() {
-            return Ok(());
-        }
-        let old = times::get(self.hash, field).await?;
-        if self.has_passed(old) {
-            remove_field(self.hash, field, &[times::CAUSE]).await?;
-            times::replace(self.hash, field, old, None).await?;
-            self.has_replaced_expired = true;
-            self.expired.extend(self.hash.store().subkeys([field]));
-        }
-        describe_increment(self.hash, field, amount).await
+        let now = self.now;
+        let mut has_expired = false;
+        let noted = &mut has_expired;
+        let described = self.hash.describe_for_merge_by_reading(|hash| {
+            Box::pin(async move {
+                let old = times::get(hash, field).await?;
+                if old.is_some_and(|at| at <= now) {
+                    *noted = true;
+                    remove_field(hash, field, &[times::CAUSE]).await?;
+                    times::replace(hash, field, old, None).await?;
+                }
+                describe_increment(hash, field, amount).await
+            })
+        });
+        described.await?;
+        self.has_replaced_expired |= has_expired;
+        self.expired.extend(self.hash.store().subkeys(has_expired.then_some(field)));
+        Ok(())
     }
 
     fn count_change(&mut self, field: &[u8]) {

@@ -112,9 +112,7 @@ pub(crate) async fn remove_expired(
     if expired == 0 || !hash.may_remove_expired_fields(now) {
         return Ok(false);
     }
-    // Another region may have given one of the fields a longer life.
-    let needs_names = hash.is_shared() || hash.store().tells_of_subkeys();
-    if expired == FIELDS.len(hash) && !needs_names {
+    if expired == FIELDS.len(hash) && !hash.needs_names_of_expired_fields() {
         hash.clear();
         return Ok(true);
     }
