@@ -119,7 +119,8 @@ fn a_long_element_is_held_by_the_input_its_page_and_the_log() {
         assert!(!matches!(client.read_value(), Value::Error(_)), "{command}");
         let peak = Memory::of(&mut client).field("allocator_allocated_peak") - before;
         let copies = if command == "SET s" { 2 } else { 3 };
-        assert!((LEN..copies * LEN + LEN / 2).contains(&peak), "{command}: {peak}");
+        // What the server still frees of the last command hides a little of this one.
+        assert!((LEN / 2..copies * LEN + LEN / 2).contains(&peak), "{command}: {peak}");
     }
 }
 

@@ -41,6 +41,7 @@ fn entries_that_were_removed_unread_stall_a_pipeline_or_are_counted() {
     order(client, "XTRIM in MAXLEN 3");
     order(client, "PIPELINE.CREATE p FROM in TO STREAM out BACKOFF 5");
     assert_eq!(drained(client, "out"), numbered(2..=4));
+    await_property(client, "lag", "0");
     // What was delivered may go.
     order(client, "XTRIM in MAXLEN 0");
 

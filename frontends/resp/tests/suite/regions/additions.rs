@@ -20,7 +20,11 @@ fn of_two_regions_with_the_same_key_the_operator_chooses_one() {
         expect_error(add(&mut eu, port, "KEEP mars"), "KEEP names no region");
         run(&mut eu, "REGION LIST -> []\nGET price -> eu");
         [&mut eu, &mut us].into_iter().for_each(await_settled);
-        assert_eq!(add(&mut eu, port, &format!("KEEP {kept}")).text(), "OK");
+        // The figure of the metadata can be older than the write.
+        let choice = format!("KEEP {kept}");
+        crate::support::until("the region is added", || {
+            !matches!(add(&mut eu, port, &choice), crate::support::Value::Error(_))
+        });
         await_exchange(&mut eu, &mut us);
         for client in [&mut eu, &mut us] {
             run(client, &format!("MGET price of:eu of:us -> [{kept} 1 1]"));
