@@ -19,6 +19,7 @@
 mod archiver;
 mod catalog;
 mod checkpoint;
+mod flushes;
 mod listing;
 mod location;
 mod names;

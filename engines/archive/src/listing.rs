@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ferrokit_engine::{Result, UnixMillis};
+use ferrokit_engine::{KeyspaceId, Result, UnixMillis};
 use ferrokit_storage::Host;
 
 use crate::catalog::{Catalog, END_OF_TIME};
@@ -10,13 +10,7 @@ use crate::checkpoint::Manifest;
 use crate::location::Archive;
 use crate::names::{Name, TimelineId};
 use crate::objects::Objects;
-use crate::segment::{SegmentReader, is_flush};
-use crate::time;
-
-/// So many flushes are listed, and so many segments are read for them.
-const FLUSHES_MAX: usize = 20;
-/// Clears and swaps that follow each other within this time are one flush.
-const FLUSH_MS: u64 = 100;
+use crate::{flushes, time};
 
 /// What an archive can restore. Its `Display` is a report for people.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +51,21 @@ impl Archive {
     /// `NotFound` if there is no archive, `InvalidArgument` for a wrong or missing key,
     /// `Corruption`, `VersionTooNew`, `Io`.
     pub fn list(&self, host: &Host) -> Result<Listing> {
+        self.list_with_intents(host, |_, _| false)
+    }
+
+    /// Like [`list`](Self::list), for a store whose user commits a flush before it clears or swaps.
+    ///
+    /// `is_intent` knows the keys of such commits. The put of one begins a flush, which the user
+    /// would finish in a restored store, and its deletion ends that flush.
+    ///
+    /// # Errors
+    /// Those of `list`.
+    pub fn list_with_intents(
+        &self,
+        host: &Host,
+        is_intent: fn(KeyspaceId, &[u8]) -> bool,
+    ) -> Result<Listing> {
         let (objects, catalog, owner) = self.open_existing(host)?;
         let mut listing = Listing {
             engine: owner.layers,
@@ -68,7 +77,7 @@ impl Archive {
             bytes: catalog.lengths.values().sum(),
         };
         listing.add_checkpoints(&objects, &catalog);
-        listing.add_flushes(&objects, &catalog);
+        listing.flushes = flushes::latest(&objects, &catalog, is_intent, &mut listing.problems);
         Ok(listing)
     }
 }
@@ -88,38 +97,6 @@ impl Listing {
             self.problems.extend(problem);
         }
     }
-
-    fn add_flushes(&mut self, objects: &Objects, catalog: &Catalog) {
-        let segments = catalog.timelines.values().flat_map(|timeline| &timeline.segments);
-        let flushing: Vec<_> = segments.filter(|segment| segment.has_flush).collect();
-        let mut times = Vec::new();
-        for segment in &flushing[flushing.len().saturating_sub(FLUSHES_MAX)..] {
-            let read = add_flush_times(objects, catalog, Name::Segment(**segment), &mut times);
-            self.problems.extend(read.err().map(|error| error.to_string()));
-        }
-        let flushes = times.chunk_by(|earlier, later| earlier.0.abs_diff(later.0) <= FLUSH_MS);
-        self.flushes = flushes.rev().take(FLUSHES_MAX).map(|flush| flush[0]).collect();
-        self.flushes.reverse();
-    }
-}
-
-fn add_flush_times(
-    objects: &Objects,
-    catalog: &Catalog,
-    name: Name,
-    times: &mut Vec<UnixMillis>,
-) -> Result<()> {
-    let bytes = objects.get(catalog, name)?;
-    let mut reader = SegmentReader::new(&bytes);
-    let mut deltas = Vec::new();
-    while !reader.is_at_end() {
-        let record = reader.next(&mut deltas);
-        let record = record.ok_or_else(|| objects.damaged(name, "a record is malformed"))?;
-        if is_flush(&deltas) && times.last() != Some(&record.time) {
-            times.push(record.time);
-        }
-    }
-    Ok(())
 }
 
 pub(crate) fn spans_of(catalog: &Catalog) -> Vec<Span> {

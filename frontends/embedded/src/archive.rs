@@ -55,7 +55,7 @@ const CLOSE_PATIENCE: Duration = Duration::from_secs(30);
 /// # Errors
 /// Those of [`Archive::list`].
 pub fn list(archive: &Archive) -> Result<Listing> {
-    Ok(archive.list(&Host::system(IoBackend::Threads)?)?)
+    Ok(archive.list_with_intents(&Host::system(IoBackend::Threads)?, Store::is_intent)?)
 }
 
 impl Ferrokit {

@@ -50,7 +50,8 @@ fn run(mut arguments: Arguments, _: Vec<Module>) -> Result<ExitCode> {
     let archive = archive_at(location, &settings);
     let host = Host::system(settings.io_backend())?;
     let Some(target) = target else {
-        return show(&archive.list(&host)?.to_string()).map(|()| ExitCode::SUCCESS);
+        let listing = archive.list_with_intents(&host, Store::is_intent)?;
+        return show(&listing.to_string()).map(|()| ExitCode::SUCCESS);
     };
     let url = settings.engine_to_adopt(&host)?;
     let finish = |engine: &Arc<dyn KvEngine>| {

@@ -284,3 +284,38 @@ fn a_moment_has_the_partitions_that_were_erased_later() {
         assert_eq!(host.wait(engine.get(keyspace, b"key")).unwrap().is_some(), time == before);
     }
 }
+
+#[test]
+fn a_flush_is_listed_with_the_time_of_its_intent() {
+    let records = KeyspaceId(1);
+    let case = Case::archived(LSM);
+    let host = case.host();
+    let engine = case.engine();
+    let clear_later = |keyspace| {
+        case.pass(500);
+        host.wait(engine.clear_keyspace(KeyspaceId(keyspace), &OS)).unwrap();
+        case.now()
+    };
+    let mut beginnings = Vec::new();
+    for is_in_one_segment in [true, false] {
+        case.set(0, "a");
+        case.pass(500);
+        beginnings.push(case.now());
+        host.wait(engine.put(records, b"intent", b"", None, &OS)).unwrap();
+        if !is_in_one_segment {
+            case.catch_up().unwrap();
+        }
+        clear_later(0);
+        clear_later(2);
+        case.catch_up().unwrap();
+        // Neither of these segments has a clear, so the listing does not read the first.
+        host.wait(engine.delete(records, b"intent", &OS)).unwrap();
+        case.catch_up().unwrap();
+        case.set(0, "b");
+        case.catch_up().unwrap();
+    }
+    beginnings.push(clear_later(0));
+    case.catch_up().unwrap();
+    let listing = case.archive.list_with_intents(&host, |_, key| key == b"intent").unwrap();
+    assert_eq!(listing.flushes, beginnings);
+}

@@ -59,6 +59,13 @@ impl Site {
     fn restore_to(&self, time: &str, store: &str) -> Result<String, String> {
         self.restore(&["--to", time, "--engine", &self.url(store)])
     }
+
+    fn serve_before_last_flush(&self) -> ChildServer {
+        let listing = self.restore(&["--list"]).unwrap();
+        let flush = listing.lines().rfind(|line| line.starts_with("flush")).expect(&listing);
+        self.restore_to(flush.split(' ').next_back().unwrap(), "restored").unwrap();
+        self.serve("restored", &[])
+    }
 }
 
 fn until_archived(client: &mut Client) {
@@ -141,6 +148,44 @@ fn the_moment_before_a_flushall_is_restored_and_served() {
         shut_down(server);
         site.restore_to("latest", "latest").unwrap();
         assert_eq!(digest(&mut site.serve("latest", &[]).client()), at_the_end);
+    }
+}
+
+#[test]
+fn the_moment_before_a_deferred_flush_precedes_its_commit() {
+    let site = Site::new("hybridlog");
+    let server = site.serve_archived("data", &[]);
+    let mut client = server.client();
+    client.check("CDC.CREATE feed PREFIX order:", OK);
+    client.check("SET order:1 paid", OK);
+    until_archived(&mut client);
+    // With a feed, a flush is a commit that swaps follow. A long commit parts them by milliseconds.
+    client.ask("MULTI");
+    client.ask("FLUSHALL");
+    for number in 0..5000 {
+        client.ask(&format!("SET other:{number} {number:0500}"));
+    }
+    assert!(matches!(client.ask("EXEC"), Value::Array(_)));
+    until_archived(&mut client);
+
+    let restored = site.serve_before_last_flush();
+    restored.client().check("MGET order:1 other:0", "*2\r\n$4\r\npaid\r\n$-1\r\n");
+}
+
+#[test]
+fn the_flush_of_shared_keys_is_listed_with_its_beginning() {
+    for flush in ["FLUSHDB", "FLUSHALL"] {
+        let site = Site::new("hybridlog");
+        let server = site.serve_archived("data", &["--region", "eu", "--region-databases", "0"]);
+        let mut client = server.client();
+        until("the region is open", || info_field(&mut client, "region_state") == "live");
+        client.check("DEBUG POPULATE 5000", OK);
+        until_archived(&mut client);
+        let written_at = server_millis(&mut client);
+        until("the writes are past", || server_millis(&mut client) > written_at);
+        client.check(flush, OK);
+        until_archived(&mut client);
+        site.serve_before_last_flush().client().check("DBSIZE", ":5000\r\n");
     }
 }
 

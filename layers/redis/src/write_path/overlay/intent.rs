@@ -20,8 +20,9 @@ use ferrokit_engine::{
 };
 
 use super::Overlay;
-use crate::layout::keyspaces::{DATABASES, METADATA, SPARES};
+use crate::layout::keyspaces::{DATABASES, METADATA, REPLICATION, SPARES, locate};
 use crate::store::Store;
+use crate::write_path::exchange::EXCHANGE_KEY;
 use crate::write_path::write::Write;
 
 pub(crate) const INTENT_KEY: &[u8] = b"intent";
@@ -63,6 +64,12 @@ impl Store {
         let options = WriteOptions::with_durability(strongest).applied();
         let ticket = shrinking(true, intent.complete(self, current_swap, &options)).await;
         self.committed(ticket.map_err(unfinished)?).await
+    }
+
+    /// Whether an entry of the engine is the record of such a commit, in any tenant. A copy of the
+    /// store that has it gets the swaps and flushes too.
+    pub fn is_intent(keyspace: KeyspaceId, key: &[u8]) -> bool {
+        matches!((locate(keyspace).1, key), (METADATA, INTENT_KEY) | (REPLICATION, EXCHANGE_KEY))
     }
 
     /// Whether [`finish_interrupted_commit`](Self::finish_interrupted_commit) has work to do.
