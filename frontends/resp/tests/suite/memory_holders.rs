@@ -105,6 +105,7 @@ fn a_long_element_is_held_by_the_input_its_page_and_the_log() {
     client.ask("RPUSH short a b c");
     for command in [
         "SET s",
+        "APPEND a",
         "RPUSH l",
         "RPUSH l",
         "LSET short 1",
@@ -118,7 +119,11 @@ fn a_long_element_is_held_by_the_input_its_page_and_the_log() {
         client.send(&request(&Vec::from_iter(command.split(' ').chain([&*long]))));
         assert!(!matches!(client.read_value(), Value::Error(_)), "{command}");
         let peak = Memory::of(&mut client).field("allocator_allocated_peak") - before;
-        let copies = if command == "SET s" { 2 } else { 3 };
+        let copies = match command {
+            "SET s" => 2,
+            "APPEND a" => 4,
+            _ => 3,
+        };
         // What the server still frees of the last command hides a little of this one.
         assert!((LEN / 2..copies * LEN + LEN / 2).contains(&peak), "{command}: {peak}");
     }

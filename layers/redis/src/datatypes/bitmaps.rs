@@ -89,7 +89,7 @@ impl Db<'_> {
                 return Ok((before, false));
             }
             if string.len().max(at + 1) > bytes_max {
-                return Err(BitsError::Offset.into());
+                return Err(beyond_longest(bytes_max));
             }
             bits::set(&mut byte, offset % 8, bit);
             edit.write(at, &byte);
@@ -248,7 +248,7 @@ impl Db<'_> {
         let run = |string: StringParts<'_>, edit: &mut StringEdit<'_>| {
             answers.truncate(from);
             if program.last_begin().is_some_and(|byte| byte >= bytes_max as u64) {
-                return Err(BitsError::Offset.into());
+                return Err(beyond_longest(bytes_max));
             }
             let len = program.len_after(string.len());
             let mut bytes = gathered(string, &ranges);
@@ -269,6 +269,13 @@ impl Db<'_> {
         }
         Ok(())
     }
+}
+
+/// Redis' error, with the limit, which may be the engine's and far below that of Redis.
+#[cold]
+fn beyond_longest(bytes_max: usize) -> Refusal {
+    let error = BitsError::Offset.text();
+    Refusal::Text(format!("{error}: a string may have at most {bytes_max} bytes").into())
 }
 
 /// Returns ranges of a string, one after the other. Beyond its end they have zeros.

@@ -414,7 +414,8 @@ impl Db<'_> {
     }
 
     /// Gives a page to a string that outgrows its key by an edit, and applies the edit there. The
-    /// engine logs only the splices of that edit, and not the zeros before them.
+    /// engine logs only the splices of that edit, and not the zeros before them. Without such zeros,
+    /// a put of the result needs fewer copies.
     async fn move_out(
         &mut self,
         key: &[u8],
@@ -422,7 +423,13 @@ impl Db<'_> {
         edit: &Edit,
     ) -> Result<Option<CollectionId>> {
         let is_string = Value::decode(stored).as_string().is_some();
-        if !(is_string && self.pages_strings() && Self::outgrows_key(stored.len(), edit)) {
+        let given_bytes = stored.len() + edit.splices().as_bytes().len();
+        let has_zeros = edit.splices().effect(stored.len()).len > given_bytes;
+        if !(is_string
+            && has_zeros
+            && self.pages_strings()
+            && Self::outgrows_key(stored.len(), edit))
+        {
             return Ok(None);
         }
         let id = self.register_page(key).await?;

@@ -432,7 +432,8 @@ fn the_longest_strings_fit_into_the_engines_values() {
         block_on(db.bit_field(b"f", &program(last_bit + 1), &mut answers)).unwrap_err(),
     ] {
         let text = refused.into_text();
-        assert_eq!(text, "ERR bit offset is not an integer or out of range");
+        let cause = format!("a string may have at most {longest} bytes");
+        assert_eq!(text, format!("ERR bit offset is not an integer or out of range: {cause}"));
     }
     let refused = block_on(db.set_range(b"f", longest, b"z")).unwrap_err();
     assert_eq!(refused.kind(), RefusalKind::TooLong);
