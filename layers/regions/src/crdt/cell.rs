@@ -3,6 +3,7 @@
 use ferrokit_primitives::sort;
 use smallvec::{SmallVec, smallvec};
 
+use super::array_sums::ArraySums;
 use super::{Amount, Bytes, Epoch, Head, Removal, Run, Stamp, Time, Writer};
 
 /// A run with so many bytes of items takes no more.
@@ -114,14 +115,47 @@ impl Cell {
     /// If floats of several writers meet, the [value](Self::value) can differ in its last bits from
     /// the one that the command has stored. The key must get it before the cell is dropped.
     pub fn add(&mut self, stamp: Stamp, amount: Amount) -> Self {
+        if let Some(sums) = amount.array_sums() {
+            return self.add_within_array(stamp, sums);
+        }
         let parts = amount.register_parts();
         let runs = if parts.is_empty() {
-            let part = if amount.item_bytes().is_some() { self.part_for_items(stamp) } else { 0 };
+            let has_room = |total: &Amount| {
+                total.array_sums().is_none() && total.item_bytes() < Some(PART_BYTES)
+            };
+            let part =
+                if amount.item_bytes().is_some() { self.part_for(stamp, has_room) } else { 0 };
             vec![self.add_to_run(stamp, part, amount)]
         } else {
             parts.into_iter().map(|(part, some)| self.add_to_run(stamp, part, some)).collect()
         };
         Self { runs, ..Self::default() }
+    }
+
+    /// The indexes of a writer's live runs whose items the [revealed](Self::reveal) array lacks.
+    pub(crate) fn stray_sums(&self, writer: Writer) -> Vec<usize> {
+        let own = self.runs.iter().enumerate();
+        let own = own.filter(|(_, run)| run.is_live() && run.last.writer == writer);
+        let (indexes, sums): (Vec<_>, Vec<_>) =
+            own.filter_map(|(index, run)| Some((index, run.total.array_sums()?))).unzip();
+        if sums.is_empty() {
+            return indexes;
+        }
+        let fit = ArraySums::fit(&sums, self.value().as_deref());
+        indexes.into_iter().zip(fit).filter(|(_, fits)| !fits).map(|(index, _)| index).collect()
+    }
+
+    /// Removes some runs of the writer of `stamp`, and nothing else. Returns the delta.
+    pub(crate) fn withdraw_runs(&mut self, stamp: Stamp, indexes: &[usize]) -> Self {
+        let mut delta = Self::default();
+        for index in indexes {
+            let run = &mut self.runs[*index];
+            // Other stores would ignore a run that they know.
+            run.last.raise(stamp);
+            run.remove();
+            delta.runs.push(run.clone());
+        }
+        delta
     }
 
     /// Joins another state of the element. `head` has been joined already. A hidden value that
@@ -168,9 +202,10 @@ impl Cell {
         self.assignments.is_empty() && self.runs.is_empty() && self.removal.is_empty()
     }
 
-    /// Whether the element exists.
+    /// Whether the element exists. The sums within an array make none.
     pub fn is_live(&self) -> bool {
-        !self.assignments.is_empty() || self.has_live_runs()
+        let makes_value = |run: &Run| run.is_live() && run.total.array_sums().is_none();
+        !self.assignments.is_empty() || self.runs.iter().any(makes_value)
     }
 
     /// Whether increments are part of the value.
@@ -266,11 +301,27 @@ impl Cell {
         self.runs[at].clone()
     }
 
-    /// A live run with room, or else the longest removed one, which so shrinks, or else a new one.
-    fn part_for_items(&self, stamp: Stamp) -> u32 {
+    fn add_within_array(&mut self, mut stamp: Stamp, sums: &ArraySums) -> Self {
+        // Runs apply in the order of their epochs, and a store that is ahead may have sent the item.
+        let items =
+            self.runs.iter().filter(|run| run.is_live() && run.total.item_bytes().is_some());
+        stamp.epoch = items.map(|run| run.last.epoch).fold(stamp.epoch, Epoch::max);
+        let mut runs = Vec::new();
+        for sum in sums.split() {
+            let has_place =
+                |total: &Amount| total.array_sums().is_some_and(|it| it.has_places_of(&sum));
+            let part = self.part_for(stamp, has_place);
+            runs.push(self.add_to_run(stamp, part, Amount::of_array_sums(sum)));
+        }
+        sort::by_key(&mut runs, Run::id);
+        Self { runs, ..Self::default() }
+    }
+
+    /// A live run that takes more, or else the longest removed one, which so shrinks, or else a new one.
+    fn part_for(&self, stamp: Stamp, takes_more: impl Fn(&Amount) -> bool) -> u32 {
         let is_own = |run: &&Run| run.born == stamp.epoch && run.last.writer == stamp.writer;
-        let has_room = |run: &&Run| !run.is_live() || run.total.item_bytes() < Some(PART_BYTES);
-        let open = self.runs.iter().filter(is_own).filter(has_room);
+        let is_open = |run: &&Run| !run.is_live() || takes_more(&run.total);
+        let open = self.runs.iter().filter(is_own).filter(is_open);
         match open.max_by_key(|run| (run.is_live(), run.total.item_bytes())) {
             Some(run) => run.part,
             None => self.runs.iter().rfind(is_own).map_or(0, |last| last.part.saturating_add(1)),

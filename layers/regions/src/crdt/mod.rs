@@ -9,6 +9,8 @@
 //! All lists are sorted, so equal states compare equal.
 
 mod amount;
+mod array_sums;
+mod array_text;
 mod cell;
 mod delta;
 mod encoding;
@@ -21,6 +23,7 @@ mod registers;
 mod removal;
 mod run;
 mod stamp;
+mod sum;
 pub(crate) mod wire;
 
 pub use amount::Amount;

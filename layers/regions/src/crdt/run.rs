@@ -14,7 +14,7 @@ use crate::planted::{self, Fault};
 pub struct Run {
     /// `last.epoch`, unless that was moved.
     pub born: Epoch,
-    /// Each increment sends its whole run. So registers and items, which grow, have several.
+    /// Each increment sends its whole run. So the amounts that grow have several.
     pub part: u32,
     /// The time of the first increment.
     pub start: Time,

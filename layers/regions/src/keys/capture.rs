@@ -156,8 +156,8 @@ impl OpenKey<'_> {
         is_new: bool,
         after: &mut Option<Db<'_>>,
     ) -> Result<()> {
-        let is_edit = !is_new && changes[0].command == "setrange";
-        if is_edit && Box::pin(self.capture_patch(changes)).await? {
+        let is_edit = changes[0].command == "setrange";
+        if is_edit && Box::pin(self.capture_patch(changes, is_new)).await? {
             return Ok(());
         }
         let stamp = self.stamp();

@@ -8,6 +8,7 @@ use super::loading::PREFETCHED_CELLS;
 use super::open::Loss;
 use super::patches::is_patch;
 use super::status::cell_name;
+use super::stray_sums::may_replace_array;
 use crate::crdt::{Delta, Head};
 
 impl OpenKey<'_> {
@@ -45,6 +46,9 @@ impl OpenKey<'_> {
         self.join_parts(delta, loss).await?;
         if let Some(retraction) = retraction {
             Box::pin(self.retract(retraction)).await?;
+        }
+        if self.status.has_runs && delta.cells.iter().any(may_replace_array) {
+            Box::pin(self.withdraw_stray_sums(delta)).await?;
         }
         Ok(true)
     }

@@ -31,6 +31,7 @@ mod retraction;
 mod settle;
 mod showing;
 mod status;
+mod stray_sums;
 mod writing;
 
 use std::sync::{Arc, Mutex, MutexGuard};

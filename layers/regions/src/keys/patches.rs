@@ -8,15 +8,18 @@
 //! ```
 //!
 //! A receiver that lacks the predecessor asks for a merge, which brings the whole string. So no patch
-//! is made during a merge, or while another region writes the key too.
+//! is made during a merge, or while another region writes the key too. The patch of a new string has
+//! no predecessor, and only saves the zeros between its ranges.
 
 use std::sync::Arc;
 
+use ferrokit_engine::Error;
 use ferrokit_redis::Result;
 use ferrokit_redis::changes::{Change, Item};
 use ferrokit_redis::integer::parse_integer;
 
 use super::OpenKey;
+use super::loading::Slot;
 use super::open::Loss;
 use crate::crdt::wire::{Reader, damaged, put_bytes, put_number};
 use crate::crdt::{Bytes, Cell, Delta, Element, Epoch, Kind, Rank, Stamp, Time, Writer};
@@ -25,6 +28,8 @@ use crate::state::Phase;
 const PATCH_NAME: &[u8] = b"p";
 /// A shorter string is not worth the risk of a merge.
 const PATCHED_BYTES_MIN: usize = 4 << 10;
+/// The predecessor of a new string. An earlier release does not find it, and so asks for a merge.
+const NOTHING: Stamp = Stamp { time: Time(0), writer: Writer(1), epoch: Epoch(u64::MAX) };
 
 struct Patch<'a> {
     predecessor: Stamp,
@@ -33,17 +38,25 @@ struct Patch<'a> {
 
 impl OpenKey<'_> {
     /// Captures edits of a string as a patch. Returns `false` if they need the whole string.
-    pub(super) async fn capture_patch(&mut self, changes: &[Change<'_>]) -> Result<bool> {
+    pub(super) async fn capture_patch(
+        &mut self,
+        changes: &[Change<'_>],
+        is_new: bool,
+    ) -> Result<bool> {
         let Some(ranges) = changes.iter().map(range_of).collect() else { return Ok(false) };
-        if !self.may_patch() || self.db.strlen(self.key).await? < PATCHED_BYTES_MIN {
+        if !self.may_patch() || !is_new && self.db.strlen(self.key).await? < PATCHED_BYTES_MIN {
             return Ok(false);
         }
         let index = self.load(&string()).await?;
-        let cell = &self.slots()[index].cell;
-        if cell.has_live_runs() {
+        let Slot { cell, sent, .. } = &self.slots()[index];
+        if cell.has_live_runs() || sent.is_some() {
             return Ok(false);
         }
-        let predecessor = cell.winner().map_or(Stamp::base(self.base_epoch), |it| it.stamp);
+        let predecessor = match cell.winner() {
+            _ if is_new => NOTHING,
+            Some(winner) => winner.stamp,
+            None => Stamp::base(self.base_epoch),
+        };
         let patch = Patch { predecessor, ranges }.encode();
         let stamp = self.stamp();
         let slot = self.slot(index);
@@ -79,8 +92,7 @@ impl OpenKey<'_> {
     async fn resolve_patch(&mut self, arriving: &mut Cell) -> Result<bool> {
         let Some(mut assignment) = arriving.assignments.pop() else { return Ok(true) };
         let encoded = assignment.value.take().unwrap_or_default();
-        let bytes_max = self.db.store().engine().capabilities().max_value_bytes;
-        let patch = Patch::decode(&encoded, bytes_max).ok_or_else(|| damaged("a patch"))?;
+        let patch = Patch::decode(&encoded).ok_or_else(|| damaged("a patch"))?;
         let stamp = assignment.stamp;
         let index = self.load(&string()).await?;
         let slot = &self.slots()[index];
@@ -89,12 +101,21 @@ impl OpenKey<'_> {
         {
             return Ok(true);
         }
+        let bytes_max = self.db.store().engine().capabilities().max_value_bytes;
+        if patch.end() > bytes_max {
+            let why = format!("a string of this region may have up to {bytes_max} bytes");
+            return Err(Error::invalid("regions", why).with_key(self.key).into());
+        }
+        if patch.predecessor == NOTHING {
+            assignment.value = Some(patch.apply(Bytes::new()));
+            arriving.assignments.push(assignment);
+            return Ok(true);
+        }
         let Some(at) = self.find_predecessor(&slot.cell, patch.predecessor, stamp) else {
             return Ok(false);
         };
         // The sender may allow its commands longer strings.
-        let edited_max = self.db.store().string_bytes_max();
-        let fits = patch.ranges.iter().all(|(offset, bytes)| offset + bytes.len() <= edited_max);
+        let fits = patch.end() <= self.db.store().string_bytes_max();
         if fits && slot.is_shown() && slot.cell.assignments.len() == 1 && self.loss == Loss::None {
             // The key then shows the new assignment, which therefore needs no value.
             for (offset, bytes) in &patch.ranges {
@@ -140,7 +161,7 @@ impl<'a> Patch<'a> {
         out.into()
     }
 
-    fn decode(encoded: &'a [u8], bytes_max: usize) -> Option<Self> {
+    fn decode(encoded: &'a [u8]) -> Option<Self> {
         let mut reader = Reader(encoded);
         let predecessor = Stamp {
             time: Time(reader.number()?),
@@ -150,10 +171,15 @@ impl<'a> Patch<'a> {
         let mut ranges = Vec::new();
         while !reader.0.is_empty() {
             let offset = usize::try_from(reader.number()?).ok()?;
-            let bytes = reader.bytes().filter(|it| offset.saturating_add(it.len()) <= bytes_max)?;
-            ranges.push((offset, bytes));
+            ranges.push((offset, reader.bytes()?));
         }
         Some(Self { predecessor, ranges })
+    }
+
+    /// The length that it needs.
+    fn end(&self) -> usize {
+        let ends = self.ranges.iter().map(|(offset, bytes)| offset.saturating_add(bytes.len()));
+        ends.max().unwrap_or(0)
     }
 
     fn apply(&self, mut string: Bytes) -> Bytes {

@@ -6,13 +6,16 @@
 //! ```text
 //! root   = format (1) head cell_count bucket_count seed bucket    no part
 //! bucket = (name cell)*                                           the part is its number (4)
+//! long   = the bytes of a name                                     the part is its hash (15)
 //! ```
 //!
 //! `head`, `name` and `cell` begin with their length. All numbers are LEB128. An empty bucket
-//! is not stored.
+//! is not stored. For a name above 1 KiB, a bucket has 0xFF and the hash. The format is 1 from the
+//! first such alias on, and 0 until then. In both, a bucket may have a long name itself.
 
 mod bucket;
 mod budget;
+mod long_names;
 mod shadow;
 #[cfg(test)]
 mod tests;
@@ -52,7 +55,7 @@ pub async fn sweep(
     Ok(listing.cursor().cloned())
 }
 
-/// The number of roots and buckets, as exactly as the engine knows it.
+/// The number of roots, buckets and long names, as exactly as the engine knows it.
 ///
 /// # Errors
 /// The engine's errors.

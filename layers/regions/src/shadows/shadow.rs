@@ -11,8 +11,10 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::bucket::Bucket;
 use super::damaged;
+use super::long_names::{Alias, INLINE_BYTES_MAX, LongNames};
 
-const FORMAT: u8 = 0;
+const WITHOUT_ALIASES: u8 = 0;
+const WITH_ALIASES: u8 = 1;
 /// The root has up to so many cells.
 const ROOT_CELLS_MAX: u64 = 16;
 /// The bounds of the cells for each bucket.
@@ -30,14 +32,16 @@ pub struct Shadow<'s> {
     store: &'s Store,
     database: KeyspaceId,
     key: SmallVec<[u8; 32]>,
+    format: u8,
     head: SmallVec<[u8; 64]>,
     cell_count: u64,
     /// 1 while the cells lie in the root.
     bucket_count: u32,
-    /// Keeps clients from choosing names that share a bucket.
+    /// Keeps clients from choosing names that share a bucket or an alias.
     seed: u64,
     root: Bucket,
     buckets: BTreeMap<u32, Bucket>,
+    long_names: LongNames,
 }
 
 impl<'s> Shadow<'s> {
@@ -53,12 +57,14 @@ impl<'s> Shadow<'s> {
             store,
             database,
             key: SmallVec::from_slice(key),
+            format: WITHOUT_ALIASES,
             head: SmallVec::new(),
             cell_count: 0,
             bucket_count: 1,
             seed: 0,
             root: Bucket::default(),
             buckets: BTreeMap::new(),
+            long_names: LongNames::default(),
         };
         let mut decoded = Ok(());
         let mut decode = |entry: Entry<'_>| decoded = shadow.decode_root(entry.value);
@@ -98,7 +104,9 @@ impl<'s> Shadow<'s> {
 
     /// Returns the cell with a name.
     pub async fn get(&mut self, name: &[u8]) -> Result<Option<&[u8]>> {
-        Ok(self.bucket(self.number_of(name)).await?.get(name))
+        let alias = self.alias_of(name).await?;
+        let stored = alias.as_ref().map_or(name, Alias::as_bytes);
+        Ok(self.bucket(self.number_of(stored)).await?.get(stored))
     }
 
     /// Returns the cell with a name, if the root has it and no other.
@@ -120,11 +128,21 @@ impl<'s> Shadow<'s> {
 
     /// Stores a cell.
     pub async fn put(&mut self, name: &[u8], cell: &[u8]) -> Result<()> {
-        let bucket = self.bucket(self.number_of(name)).await?;
-        let existed = bucket.remove(name);
-        bucket.push(name, cell);
+        if name.len() > INLINE_BYTES_MAX && self.format == WITHOUT_ALIASES {
+            self.format = WITH_ALIASES;
+            self.choose_seed();
+            self.root.is_changed = true;
+        }
+        let alias = self.alias_of(name).await?;
+        let stored = alias.as_ref().map_or(name, Alias::as_bytes);
+        let bucket = self.bucket(self.number_of(stored)).await?;
+        let existed = bucket.remove(stored);
+        bucket.push(stored, cell);
         if existed {
             return Ok(());
+        }
+        if let Some(alias) = alias {
+            self.long_names.set(alias, Some(name));
         }
         self.cell_count += 1;
         self.root.is_changed = true;
@@ -136,8 +154,13 @@ impl<'s> Shadow<'s> {
 
     /// Removes a cell, if it is there.
     pub async fn remove(&mut self, name: &[u8]) -> Result<()> {
-        if !self.bucket(self.number_of(name)).await?.remove(name) {
+        let alias = self.alias_of(name).await?;
+        let stored = alias.as_ref().map_or(name, Alias::as_bytes);
+        if !self.bucket(self.number_of(stored)).await?.remove(stored) {
             return Ok(());
+        }
+        if let Some(alias) = alias {
+            self.long_names.set(alias, None);
         }
         self.cell_count = self.cell_count.saturating_sub(1);
         self.root.is_changed = true;
@@ -159,9 +182,16 @@ impl<'s> Shadow<'s> {
         loop {
             // In the order of reversed hashes, a bucket is one range at any size of the table.
             let number = self.number_of_hash(cursor.reverse_bits());
-            for (name, cell) in self.bucket(number).await?.cells() {
-                visit(name, cell);
+            let mut aliased = Vec::new();
+            for (stored, cell) in self.bucket(number).await?.cells() {
+                match Alias::parse(stored) {
+                    Some(alias) => aliased.push((alias, cell.to_vec())),
+                    None => visit(stored, cell),
+                }
                 visited += 1;
+            }
+            for (alias, cell) in aliased {
+                self.visit_long_name(alias, &mut |name| visit(name, &cell)).await?;
             }
             cursor = (cursor | u64::MAX >> self.hash_bits_of(number)).wrapping_add(1);
             if cursor == 0 || visited >= count {
@@ -173,6 +203,10 @@ impl<'s> Shadow<'s> {
 
     /// Adds the changes to a batch. If that is not committed, the shadow must be dropped.
     pub fn save(&mut self, batch: &mut WriteBatch) {
+        self.long_names.save(|alias, name| {
+            let entry = side_key(self.database, &self.key, alias.part());
+            write(batch, &entry, name.unwrap_or_default(), true);
+        });
         for (number, bucket) in self.buckets.iter_mut().filter(|(_, it)| it.is_changed) {
             let name = side_key(self.database, &self.key, &number.to_be_bytes());
             bucket.is_stored = write(batch, &name, &bucket.bytes, bucket.is_stored);
@@ -191,7 +225,7 @@ impl<'s> Shadow<'s> {
         if self.head.is_empty() && self.cell_count == 0 {
             return;
         }
-        out.push(FORMAT);
+        out.push(self.format);
         leb128::encode(self.head.len() as u64, |byte| out.push(byte));
         out.extend_from_slice(&self.head);
         leb128::encode(self.cell_count, |byte| out.push(byte));
@@ -201,10 +235,11 @@ impl<'s> Shadow<'s> {
     }
 
     fn decode_root(&mut self, stored: &[u8]) -> Result<()> {
-        let [FORMAT, rest @ ..] = stored else {
+        let [format @ (WITHOUT_ALIASES | WITH_ALIASES), rest @ ..] = stored else {
             let why = "a newer version has written the shadow of a shared key";
             return Err(Error::new(ErrorKind::VersionTooNew, "regions", why).into());
         };
+        self.format = *format;
         self.take_root(rest).ok_or_else(|| damaged(&self.key))
     }
 
@@ -215,6 +250,42 @@ impl<'s> Shadow<'s> {
         self.seed = leb128::take(&mut rest)?;
         self.root = Bucket::decode(rest)?;
         (1..1 << 31).contains(&self.bucket_count).then_some(())
+    }
+
+    /// `None` if a bucket has the name itself, or would get it.
+    #[inline]
+    async fn alias_of(&mut self, name: &[u8]) -> Result<Option<Alias>> {
+        if name.len() <= INLINE_BYTES_MAX || self.format == WITHOUT_ALIASES {
+            return Ok(None);
+        }
+        let is_inline = Box::pin(self.bucket(self.number_of(name))).await?.get(name).is_some();
+        Ok((!is_inline).then(|| Alias::of(name, self.seed)))
+    }
+
+    async fn visit_long_name(
+        &self,
+        alias: Alias,
+        visit: &mut (dyn FnMut(&[u8]) + Send),
+    ) -> Result<()> {
+        if let Some(name) = self.long_names.added(alias) {
+            visit(name);
+            return Ok(());
+        }
+        let mut is_found = false;
+        let mut take = |entry: Entry<'_>| {
+            is_found = true;
+            visit(entry.value);
+        };
+        let name = side_key(self.database, &self.key, alias.part());
+        self.store.engine().get_with(SHADOWS, &name, &ReadOptions::APPLIED, &mut take).await?;
+        if is_found { Ok(()) } else { Err(damaged(&self.key)) }
+    }
+
+    /// The seed outlives the buckets, because cursors and aliases depend on it.
+    fn choose_seed(&mut self) {
+        if self.seed == 0 {
+            self.seed = self.store.env().random.next_u64();
+        }
     }
 
     fn number_of(&self, name: &[u8]) -> u32 {
@@ -253,10 +324,7 @@ impl<'s> Shadow<'s> {
     }
 
     async fn grow(&mut self) -> Result<()> {
-        // The seed outlives the buckets, because cursors depend on it.
-        if self.seed == 0 {
-            self.seed = self.store.env().random.next_u64();
-        }
+        self.choose_seed();
         let added = self.bucket_count;
         self.buckets.entry(added).or_default();
         self.move_cells(added - (1 << added.ilog2()), added + 1).await

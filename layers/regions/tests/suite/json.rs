@@ -6,6 +6,8 @@ use ferrokit_engine::KeyspaceId;
 use ferrokit_json::{Layout, Path};
 use ferrokit_regions::crdt::{Bytes, EncodedDelta, Kind};
 use ferrokit_regions::views::{Update, view_of};
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 
 use crate::harness::{Node, Regions};
 
@@ -42,7 +44,7 @@ fn concurrent_writes_merge_by_member() {
         ("DEL k $.o.n", "DEL k $.o", ".", r#"{"l":[1]}"#),
         ("NUMINCRBY k $.o.n 1", "NUMINCRBY k $.o.n 2.0", ".o.n", "13.0"),
         ("NUMINCRBY k $.o.n 1", "SET k $.o.n 50", ".o.n", "51"),
-        ("NUMINCRBY k $.l[0] 1", "NUMINCRBY k $.l[0] 2", ".l", "[3]"),
+        ("NUMINCRBY k $.l[0] 1", "NUMINCRBY k $.l[0] 2", ".l", "[4]"),
         ("ARRAPPEND k $.l 2 {}", "ARRAPPEND k $.l 3", ".l", "[1,2,{},3]"),
         ("ARRAPPEND k $.l 2", "ARRPOP k $.l", ".l", "[2]"),
         ("ARRAPPEND k $.l 2", "SET k $.l true", ".l", "true"),
@@ -56,6 +58,115 @@ fn concurrent_writes_merge_by_member() {
         regions.agreed("k");
         assert_eq!(get(&regions[0], path), expected, "{earlier} and {later}");
     }
+}
+
+#[test]
+fn an_increment_within_an_array_finds_its_item() {
+    let cart = r#"{"l":[{"is":"t,e\"a1","n":[1,-2.5]},{"is":"jam","n":[1]}],"m":[10,20,30]}"#;
+    let cases = [
+        ("NUMINCRBY k $.m[*] 1", "NUMINCRBY k $.m[1] 0.5", ".m", "[11,21.5,31]"),
+        ("NUMINCRBY k $.m[2] 1", "ARRAPPEND k $.m 40", ".m", "[10,20,31,40]"),
+        ("NUMINCRBY k $.m[2] 1", "SET k $.m[0] 5", ".m", "[5,20,31]"),
+        ("NUMINCRBY k $.l[0].n[1] 1", "NUMINCRBY k $.l[0].n[*] 2", ".l[0].n", "[3,0.5]"),
+        ("NUMINCRBY k $.l[1].n[0] 1", "DEL k $.l[0]", ".l", r#"[{"is":"jam","n":[2]}]"#),
+        // The increment must not go to the item that has taken the place of its own.
+        ("NUMINCRBY k $.l[0].n[0] 1", "DEL k $.l[0]", ".l", r#"[{"is":"jam","n":[1]}]"#),
+        ("NUMINCRBY k $.m[0] 1", "DEL k $.m[0]", ".m", "[20,30]"),
+    ];
+    for (one, other, path, expected) in cases {
+        for (earlier, later) in [(one, other), (other, one)] {
+            let regions = regions_with(2, cart);
+            regions.settle();
+            regions.run(0, &format!("JSON.{earlier}"));
+            regions.run(1, &format!("JSON.{later}"));
+            regions.settle();
+            regions.agreed("k");
+            assert_eq!(get(&regions[0], path), expected, "{earlier} and {later}");
+        }
+    }
+}
+
+#[test]
+fn no_increment_is_lost_while_regions_append_and_count() {
+    let seed = ferrokit_testing::seed();
+    let mut random = SmallRng::seed_from_u64(seed);
+    for _ in 0..ferrokit_testing::effort(20, 500) {
+        let regions = regions_with(3, r#"{"l":[0]}"#);
+        let mut added = 0;
+        for _ in 0..60 {
+            let at = random.random_range(0..3);
+            match random.random_range(0..8) {
+                0 => regions.run(at, "JSON.ARRAPPEND k $.l 0"),
+                1..4 => {
+                    regions.run(at, "JSON.NUMINCRBY k $.l[-1] 1");
+                    added += 1;
+                }
+                4 => regions.sync(),
+                5 => _ = regions.send(at, (at + 1) % 3),
+                _ => _ = regions.advance(at),
+            }
+        }
+        regions.settle();
+        regions.agreed("k");
+        let numbers: Vec<u64> = serde_json::from_str(&get(&regions[0], ".l")).unwrap();
+        assert_eq!(numbers.iter().sum::<u64>(), added, "seed {seed}: {numbers:?}");
+    }
+}
+
+#[test]
+fn an_increment_that_has_lost_its_item_stays_away() {
+    for (at, later, expected) in [
+        (0, "NUMINCRBY k $.l[0] 5", "[25,30]"),
+        (0, "ARRAPPEND k $.l 40", "[20,30,40]"),
+        (1, "ARRAPPEND k $.l 40; JSON.NUMINCRBY k $.l[0] 5", "[25,30,40]"),
+    ] {
+        let regions = regions_with(2, r#"{"l":[10,20,30]}"#);
+        regions.run(0, "JSON.NUMINCRBY k $.l[0] 1");
+        regions.run(1, "JSON.DEL k $.l[0]");
+        regions.sync();
+        regions.run(at, &format!("JSON.{later}"));
+        regions.settle();
+        assert_eq!(regions.agreed("k"), format!(r#"json {{"l":{expected}}}"#));
+    }
+}
+
+#[test]
+fn an_increment_within_a_deleted_array_leaves_the_next_value_alone() {
+    let regions = regions_with(2, "[1]");
+    regions.run(0, "JSON.NUMINCRBY k $[0] 1");
+    regions.run(1, "DEL k");
+    regions.run(1, "HSET k f v");
+    regions.settle();
+    assert_eq!(regions.agreed("k"), "hash f=v");
+}
+
+#[test]
+fn increments_count_in_an_item_from_a_region_that_is_an_epoch_ahead() {
+    let regions = regions_with(3, "[]");
+    assert!(regions.advance(2));
+    regions.run(2, "JSON.ARRAPPEND k $ 0");
+    regions.sync();
+    regions.run(0, "JSON.NUMINCRBY k $[0] 1");
+    regions.run(1, "JSON.NUMINCRBY k $[0] 2");
+    regions.settle();
+    assert_eq!(regions.agreed("k"), "json [3]");
+}
+
+#[test]
+fn increments_within_an_array_stay_short_while_a_region_is_away() {
+    let regions = regions_with(2, r#"{"growing":[0],"queue":[]}"#);
+    for round in 0..300 {
+        regions.run(0, "JSON.ARRAPPEND k $.growing 0");
+        regions.run(0, &format!(r#"JSON.ARRAPPEND k $.queue ["job-{round}",0]"#));
+        for command in
+            ["NUMINCRBY k $.growing[0] 1", "NUMINCRBY k $.queue[0][1] 1", "ARRPOP k $.queue"]
+        {
+            regions.run(0, &format!("JSON.{command}"));
+            assert!(regions[0].commits().last().unwrap().1.len() < 200, "{command}");
+        }
+    }
+    regions.settle();
+    assert_eq!(get(&regions[1], ".growing[0]"), "300");
 }
 
 #[test]
@@ -114,13 +225,17 @@ fn a_large_document_is_merged_in_parts_and_a_change_of_it_is_short() {
     let regions = regions_with(2, &object_of(30, "{}"));
     let text = format!(r#""{}""#, "x".repeat(1000));
     regions.run(0, &format!("JSON.SET k $ {}", object_of(30, &object_of(10, &text))));
-    regions.run(0, &format!("JSON.SET k $.l [{text}]"));
+    regions.run(0, &format!("JSON.SET k $.l [{text},1]"));
     assert!(regions[0].export().len() > 1);
     regions.merge(0, 1);
     regions.agreed("k");
-    for command in
-        ["SET k $.m1.m2 1", "NUMINCRBY k $.m1.m2 1", "DEL k $.m3.m3", "ARRAPPEND k $.l 1"]
-    {
+    for command in [
+        "SET k $.m1.m2 1",
+        "NUMINCRBY k $.m1.m2 1",
+        "DEL k $.m3.m3",
+        "ARRAPPEND k $.l 1",
+        "NUMINCRBY k $.l[1] 1",
+    ] {
         regions.run(1, &format!("JSON.{command}"));
         assert!(regions[1].commits().last().unwrap().1.len() < 200, "{command}");
     }

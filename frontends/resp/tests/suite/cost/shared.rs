@@ -25,14 +25,8 @@ fn commands_on_shared_keys_cost_what_they_touch() {
     let mut rows = Row::all();
     rows.retain(|row| !row.is_in_script && row.keys().iter().any(is_shared));
     rows.retain(|row| !row.requests.starts_with("FCALL"));
+    let found = excesses(ENGINE, REGION, &rows, &[Ballast::Long, Ballast::Large]);
     let known = BTreeSet::from_iter(lines_of(include_str!("shared.txt")));
-    let measure = || excesses(ENGINE, REGION, &rows, &[Ballast::Long, Ballast::Large]);
-    let mut found = measure();
-    // A random seed decides which cells share a bucket, so a further row must fail twice.
-    if found.keys().any(|name| !known.contains(name.as_str())) {
-        let again = measure();
-        found.retain(|name, _| known.contains(name.as_str()) || again.contains_key(name));
-    }
     let new = found.iter().filter(|(name, _)| !known.contains(name.as_str()));
     let mut report = String::from_iter(new.map(|(name, costs)| format!("{name}\n    {costs}\n")));
     let mended = known.iter().filter(|name| !found.contains_key(**name));

@@ -27,7 +27,7 @@ pub type VisitElement<'a> = VisitEntry<'a, Result<()>>;
 pub enum ElementEdit<'a> {
     /// It changes in any way, with all below it. It may be absent before or afterwards.
     Replace,
-    /// Something is added to a number.
+    /// Something is added to a number, or to one within a sequence.
     Increment,
     /// A sequence gets these further items.
     Append(Vec<&'a [u8]>),

@@ -67,20 +67,46 @@ impl Capture<'_, '_, '_> {
         if edits.contains(&&ElementEdit::Replace) {
             return self.replace(name).await;
         }
-        let old = self.before.get(name).await?;
-        let new = self.after.get(name).await?.unwrap_or_default();
-        let items: Vec<&[u8]> = edits.iter().copied().flat_map(items_of).copied().collect();
-        let amount = match items.as_slice() {
-            [] => Amount::between(Arithmetic::Json, old.as_deref(), &new),
-            items => Some(Amount::items(self.time, items)),
-        };
         // The old value is missing if the key has expired since the command has read it.
-        let Some(amount) = amount.filter(|_| old.is_some()) else {
+        let Some(old) = self.before.get(name).await? else { return self.replace(name).await };
+        let new = self.after.get(name).await?.unwrap_or_default();
+        let Some(additions) = self.additions(name, edits, old, new) else {
             return self.replace(name).await;
         };
         self.assert_ancestors(name);
-        self.out.push(Operation::Add { name: name.into(), amount, old, new });
+        self.out.extend(additions);
         Ok(())
+    }
+
+    /// The operations for appends and increments, or `None` if they do not explain the new value.
+    fn additions(
+        &self,
+        name: &[u8],
+        edits: &[&ElementEdit<'_>],
+        mut old: Bytes,
+        new: Bytes,
+    ) -> Option<Vec<Operation>> {
+        let add =
+            |amount, old, new| Operation::Add { name: name.into(), amount, old: Some(old), new };
+        if !old.starts_with(b"[") {
+            let sum = Amount::between(Arithmetic::Json, Some(&old), &new)?;
+            return Some(vec![add(sum, old, new)]);
+        }
+        let mut additions = Vec::new();
+        let items: Vec<&[u8]> = edits.iter().copied().flat_map(items_of).copied().collect();
+        if !items.is_empty() {
+            let items = Amount::items(self.time, &items);
+            if !edits.contains(&&ElementEdit::Increment) {
+                return Some(vec![add(items, old, new)]);
+            }
+            let longer = items.apply(Bytes::from_slice(&old))?;
+            additions.push(add(items, old, Bytes::from_slice(&longer)));
+            old = longer;
+        }
+        if old != new {
+            additions.push(add(Amount::within_array(&old, &new)?, old, new));
+        }
+        Some(additions)
     }
 
     async fn replace(&mut self, name: &[u8]) -> Result<()> {

@@ -33,8 +33,11 @@ fn string(cell: Cell) -> Delta {
 fn samples(seed: u64) -> Vec<Delta> {
     let mut counter = HyperLogLog::new();
     counter.add(&seed.to_le_bytes(), 3000).unwrap();
-    let amounts =
-        [Amount::registers(None, counter.as_bytes()).unwrap(), Amount::integer(i128::MIN)];
+    let amounts = [
+        Amount::registers(None, counter.as_bytes()).unwrap(),
+        Amount::integer(i128::MIN),
+        Amount::within_array(b"[1,[2.5]]", b"[2,[3.0]]").unwrap(),
+    ];
     let mut samples = amounts.map(|amount| string(Cell::default().add(STAMP, amount))).to_vec();
     for case in 0..6 {
         let deltas = History::random(seed ^ case, case % 2 == 0).deltas;

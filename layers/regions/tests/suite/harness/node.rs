@@ -101,8 +101,12 @@ impl Node {
     }
 
     pub(crate) fn apply(&self, commits: &[Vec<u8>]) -> Applied {
+        self.try_apply(commits).unwrap()
+    }
+
+    pub(crate) fn try_apply(&self, commits: &[Vec<u8>]) -> ferrokit_regions::Result<Applied> {
         let commits: Vec<_> = commits.iter().map(Vec::as_slice).collect();
-        self.host.wait(self.keys.apply(&self.store, &commits)).unwrap()
+        self.host.wait(self.keys.apply(&self.store, &commits))
     }
 
     /// The unsettled state, as some commits.

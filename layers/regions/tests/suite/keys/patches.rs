@@ -1,5 +1,8 @@
+use ferrokit_engine::ErrorKind;
+use ferrokit_redis::Refusal;
+
 use super::{assert_ends_as, regions_after};
-use crate::harness::Regions;
+use crate::harness::{Node, Regions};
 
 const LEN: usize = 5000;
 
@@ -26,6 +29,28 @@ fn the_edit_of_a_long_string_is_short_and_needs_no_merge() {
 }
 
 #[test]
+fn a_new_string_is_sent_without_its_padding() {
+    const FAR: usize = 100_000;
+    let create = format!("SETRANGE k {FAR} a");
+    let padded = format!("{}a", r"\x00".repeat(FAR));
+    for (earlier, command) in [
+        ("SET other 1", create.clone()),
+        ("SET k old", format!("DEL k; {create}")),
+        ("SADD k a b", format!("DEL k; {create}")),
+    ] {
+        let regions = regions_after(3, earlier, false);
+        regions.run(1, "DEL k; SETRANGE k 50000 concurrent");
+        regions.run(0, &command);
+        let commit = last_commit(&regions, 0);
+        assert!(commit.len() < 200, "{command}");
+        for to in [1, 2] {
+            assert!(!regions[to].apply(std::slice::from_ref(&commit)).needs_merge);
+        }
+        assert_ends_as(&regions, "k", &padded);
+    }
+}
+
+#[test]
 fn concurrent_edits_need_one_merge_and_are_then_sent_whole() {
     let regions = with_long_string(true);
     regions.run(0, "APPEND k a");
@@ -35,6 +60,18 @@ fn concurrent_edits_need_one_merge_and_are_then_sent_whole() {
     regions.run(0, "APPEND k c");
     assert!(last_commit(&regions, 0).len() > LEN);
     assert_ends_as(&regions, "k", &format!("{}bc @900", "-".repeat(LEN)));
+}
+
+#[test]
+fn a_patch_beyond_the_engine_of_its_receiver_is_too_large_and_not_damaged() {
+    let regions = Regions::new(1, 1);
+    let small = Node::on_engine(1, 1, "hybridlog:?memory=1MiB&page=64KiB", &|_, _| {});
+    let limit = small.store.engine().capabilities().max_value_bytes;
+    regions.run(0, &format!("SETRANGE k {limit} a"));
+    let Err(Refusal::Engine(error)) = small.try_apply(&[last_commit(&regions, 0)]) else {
+        panic!("the engine must refuse it");
+    };
+    assert_eq!(error.kind(), ErrorKind::InvalidArgument, "{error}");
 }
 
 #[test]

@@ -36,16 +36,41 @@ const CASES: [[&str; 4]; 9] = [
     ],
 ];
 
+/// Those that format 1 adds. A member has more than 1 KiB.
+fn later_cases() -> [[String; 4]; 2] {
+    let long = "m".repeat(2000);
+    let counting = [
+        r#"JSON.SET a $ {"l":[{"n":1},2]}"#,
+        "JSON.NUMINCRBY a $.l[0].n 2",
+        "JSON.NUMINCRBY a $..* 0.5",
+        r#"json {"l":[{"n":3.5},2.5]}"#,
+    ];
+    let adding = ["SADD w a", &format!("SADD w {long}"), "SREM w a", &format!("set {long}")];
+    [counting, adding].map(|case| case.map(String::from))
+}
+
+fn cases_of(format: u8) -> Vec<[String; 4]> {
+    let mut cases = CASES.map(|case| case.map(String::from)).to_vec();
+    cases.extend(later_cases().into_iter().filter(|_| format >= 1));
+    cases
+}
+
 #[tokio::test(start_paused = true)]
 async fn format_0_is_merged() {
-    check(include_bytes!("format-0.bin")).await;
+    check(include_bytes!("format-0.bin"), 0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn format_1_is_merged() {
+    check(include_bytes!("format-1.bin"), 1).await;
 }
 
 #[tokio::test(start_paused = true)]
 #[expect(clippy::disallowed_methods, reason = "a fixture is written to the real disk")]
 async fn the_present_format_makes_a_fixture() {
     let mut world = World::new().linked(&SERVERS).await;
-    for [settled, ..] in CASES {
+    let cases = cases_of(1);
+    for [settled, ..] in &cases {
         world[SERVERS[0]].run(settled).await;
     }
     world.settled().await;
@@ -53,18 +78,19 @@ async fn the_present_format_makes_a_fixture() {
     let mut fixture = Vec::new();
     for (index, server) in SERVERS.into_iter().enumerate() {
         pass_ms(100).await;
-        for case in CASES {
-            world[server].run(case[1 + index]).await;
+        for case in &cases {
+            world[server].run(&case[1 + index]).await;
         }
         push_backup(&mut fixture, &world.stop(server).await);
     }
     if let Ok(path) = std::env::var("FERROKIT_FIXTURE_REGIONS") {
         std::fs::write(path, &fixture).unwrap();
     }
-    check(&fixture).await;
+    check(&fixture, 1).await;
 }
 
-async fn check(mut fixture: &[u8]) {
+async fn check(mut fixture: &[u8], format: u8) {
+    let cases = cases_of(format);
     let mut world = World::new();
     // The writers must differ from those of the fixture.
     world.seed += 100;
@@ -75,13 +101,13 @@ async fn check(mut fixture: &[u8]) {
             assert!(backup.keys().any(|(found, _)| *found == keyspace), "{keyspace:?} is empty");
         }
         world.start(server, &backup).await;
-        assert!(world[server].region.status().log_commits >= CASES.len() as u64);
+        assert!(world[server].region.status().log_commits >= cases.len() as u64);
     }
     world.settled().await;
     for server in world.servers.values() {
         assert_eq!(server.region.counters().copies.get(), 0);
-        for [command, .., expected] in CASES {
-            assert_eq!(server.show(command.split(' ').nth(1).unwrap()).await, expected);
+        for [command, .., expected] in &cases {
+            assert_eq!(server.show(command.split(' ').nth(1).unwrap()).await, *expected);
         }
     }
 }

@@ -39,6 +39,15 @@ const DOCUMENTS: &[&str] = &[
     "JSON.ARRPOP k $..%",
     r#"JSON.STRAPPEND k $..* "%""#,
 ];
+const ARRAYS: &[&str] = &[
+    r#"JSON.SET k $ {"l":[#,#,["%",#]]}"#,
+    r#"JSON.ARRAPPEND k $.l # ["%",#]"#,
+    "JSON.NUMINCRBY k $.l[-1] #",
+    "JSON.NUMINCRBY k $.l[0] 0.#",
+    "JSON.NUMINCRBY k $.l..* 1",
+    "JSON.DEL k $.l[0]",
+    "JSON.ARRPOP k $.l",
+];
 const ALL_TYPES: &[&[&str]] = &[STRINGS, HASHES, SETS, SORTED_SETS, LISTS, DOCUMENTS];
 const KEYS: &[&str] = &["DEL k", "DEL k", "RENAME k other", "COPY other k"];
 const LIFETIMES: &[&str] = &["PEXPIREAT k @", "PEXPIREAT k @", "PEXPIREAT k @", "PERSIST k"];
@@ -46,6 +55,16 @@ const LIFETIMES: &[&str] = &["PEXPIREAT k @", "PEXPIREAT k @", "PEXPIREAT k @", 
 #[test]
 fn documents_converge() {
     check(&[DOCUMENTS], false);
+}
+
+#[test]
+fn arrays_converge() {
+    check(&[ARRAYS], false);
+}
+
+#[test]
+fn arrays_converge_beside_hashes_under_expiry_and_skew() {
+    check(&[ARRAYS, ARRAYS, HASHES], true);
 }
 
 #[test]

@@ -41,6 +41,7 @@ impl ElementTree for Json {
         for step in &Path::parse(path)?.query.steps {
             match step {
                 Step::Name(label) => leb128::push_bytes(&mut name, label),
+                Step::Index(_) if edit == ElementEdit::Increment => break,
                 Step::Index(_) => return Ok((name, ElementEdit::Replace)),
             }
         }
