@@ -53,7 +53,7 @@ pub(crate) fn declare(commands: &mut Commands, regions: &Arc<Regions>) {
         .summary("Describes the links of this server to each other region.")
         .complexity("O(N) for N regions");
     group
-        .command_with("region|wait", Exactly(4), regions, wait)
+        .command_with("region|wait", AtLeast(4), regions, wait)
         .categories(Categories::CONNECTION)
         .tips(&["request_policy:all_shards", "response_policy:agg_min"])
         .summary("Waits until other regions have the writes of this connection, or a time is over.")
@@ -181,10 +181,19 @@ async fn wait(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
     let wanted = usize::try_from(cx.args.integer(2)?)
         .map_err(|_| Refusal::text("ERR numregions is negative"))?;
     let timeout = waiting::millis(cx, 3)?;
-    if cx.with_router(|router, cx| router.forward_wait(cx, Acknowledgers::Peers))? {
+    // A replica has none, but may forward the wait.
+    let open = open_region(cx, regions).await;
+    let key = match cx.args.len() {
+        4 => open.as_ref().map_or(Ok(None), |open| awaited_key(cx, open, wanted))?,
+        5 if cx.session.routing.is_forwarded => Some((cx.session.keyspace, cx.args.at(4).to_vec())),
+        _ => return Err(Refusal::wrong_arity(cx.entry.name)),
+    };
+    // The connection to another shard carries many clients, so that one cannot know the key.
+    let further = Vec::from_iter(key.iter().map(|(_, key)| key.clone()));
+    if cx.with_router(|router, cx| router.forward_wait(cx, Acknowledgers::Peers(&further)))? {
         return Ok(());
     }
-    let open = open_region(cx, regions).await?;
+    let open = open?;
     if regions.gate.as_ref().is_some_and(|gate| !gate.view().leads_slots()) {
         return Err(Refusal::text("ERR this shard has no slots, and so no links to other regions"));
     }
@@ -192,9 +201,6 @@ async fn wait(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
         cx.reply.integer(0);
         return Ok(());
     }
-    let write = cx.await_last_write().filter(|_| wanted > 0);
-    let key = write.map(|write| travelling_key(&open, write, wanted)).transpose();
-    let key = key.inspect_err(|_| cx.forget_last_write())?;
     let position = open.region.position();
     let wait = Wait { regions: Arc::clone(regions), wanted, position, key, run: Some(open.run) };
     let count = wait.confirmed();
@@ -206,12 +212,22 @@ async fn wait(cx: &mut Context<'_>, regions: &Arc<Regions>) -> Outcome {
     Ok(())
 }
 
+/// The key of the client's last write, if only some of the other regions can confirm it.
+fn awaited_key(
+    cx: &mut Context<'_>,
+    open: &OpenRegion,
+    wanted: usize,
+) -> Result<Option<(KeyspaceId, Vec<u8>)>> {
+    let Some(write) = cx.await_last_write().filter(|_| wanted > 0) else { return Ok(None) };
+    travelling_key(open, write, wanted).inspect_err(|_| cx.forget_last_write())
+}
+
 /// Refuses a wait for a write that so many regions will never get.
 fn travelling_key(
     open: &OpenRegion,
     write: LastWrite,
     wanted: usize,
-) -> Result<(KeyspaceId, Vec<u8>)> {
+) -> Result<Option<(KeyspaceId, Vec<u8>)>> {
     let key = write.shared_key.ok_or(STAYS_HERE)?;
     let (sharing, all) = open.region.count_sharing(write.database, &key);
     if sharing < wanted.min(all) {
@@ -220,7 +236,7 @@ fn travelling_key(
         );
         return Err(Refusal::Text(text.into()));
     }
-    Ok((write.database, key))
+    Ok((sharing < all).then_some((write.database, key)))
 }
 
 async fn open_region(cx: &Context<'_>, regions: &Regions) -> Result<Arc<OpenRegion>> {

@@ -85,7 +85,7 @@ pub(super) fn forward_wait(routing: &mut Routing, cx: &mut Context<'_>) -> Resul
         return Ok(true);
     }
     servers.extend(routing.pass.as_ref().filter(|_| routing.has_unawaited()).map(|pass| pass.node));
-    send_wait(routing, cx, servers, merge);
+    send_wait(routing, cx, servers, merge, &[]);
     Ok(true)
 }
 
@@ -95,6 +95,7 @@ pub(super) fn forward_region_wait(
     routing: &mut Routing,
     cx: &mut Context<'_>,
     regions: i64,
+    further: &[Vec<u8>],
 ) -> bool {
     let servers = routing.forwarder.as_ref().map(|it| it.unconfirmed.servers.clone());
     let Some(mut servers) = servers.filter(|it| !it.is_empty()) else { return false };
@@ -104,12 +105,19 @@ pub(super) fn forward_region_wait(
     }
     let leads_slots = routing.cluster.gate.view().leads_slots();
     servers.extend(routing.pass.as_ref().filter(|_| leads_slots).map(|pass| pass.node));
-    send_wait(routing, cx, servers, Merge::RegionWait(regions));
+    send_wait(routing, cx, servers, Merge::RegionWait(regions), further);
     true
 }
 
-fn send_wait(routing: &mut Routing, cx: &mut Context<'_>, to: BTreeSet<NodeId>, merge: Merge) {
-    let parts = to.into_iter().map(|node| Part::new(Target::Server(node)).with(cx.args.from(0)));
+fn send_wait(
+    routing: &mut Routing,
+    cx: &mut Context<'_>,
+    to: BTreeSet<NodeId>,
+    merge: Merge,
+    further: &[Vec<u8>],
+) {
+    let words = words_with(cx.args, further);
+    let parts = to.into_iter().map(|node| Part::new(Target::Server(node)).with(words.clone()));
     send(routing, cx, Errand { may_block: true, ..Errand::new(parts.collect(), merge, false) });
 }
 
@@ -120,9 +128,7 @@ pub(super) fn scatter(
     gather: Gather,
     further: &[Vec<u8>],
 ) {
-    let mut words: Vec<&[u8]> = cx.args.from(0).collect();
-    words.extend(further.iter().map(Vec::as_slice));
-    let part = Part::new(Target::Shard(0)).with(words);
+    let part = Part::new(Target::Shard(0)).with(words_with(cx.args, further));
     let errand = Errand::new(vec![part], Merge::Any, cx.entry.flags.contains(Flags::WRITE));
     let empty_shards = match cx.entry.treatment {
         treatment if treatment.contains(Treatment::NEEDS_EMPTY_SHARDS) => EmptyShards::Needed,
@@ -130,6 +136,10 @@ pub(super) fn scatter(
         _ => EmptyShards::Skipped,
     };
     send(routing, cx, Errand { gather: Some(gather), empty_shards, ..errand });
+}
+
+fn words_with<'a>(args: Command<'a>, further: &'a [Vec<u8>]) -> Vec<&'a [u8]> {
+    args.from(0).chain(further.iter().map(Vec::as_slice)).collect()
 }
 
 fn send(routing: &mut Routing, cx: &mut Context<'_>, errand: Errand) {

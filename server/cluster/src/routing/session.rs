@@ -222,10 +222,16 @@ impl SessionRouter for Routing {
         errands::forward(self, cx, redirection)
     }
 
-    fn forward_wait(&mut self, cx: &mut Context<'_>, of: Acknowledgers) -> Result<bool, Refusal> {
+    fn forward_wait(
+        &mut self,
+        cx: &mut Context<'_>,
+        of: Acknowledgers<'_>,
+    ) -> Result<bool, Refusal> {
         match of {
             Acknowledgers::Replicas => errands::forward_wait(self, cx),
-            Acknowledgers::Peers => Ok(errands::forward_region_wait(self, cx, cx.args.integer(2)?)),
+            Acknowledgers::Peers(further) => {
+                Ok(errands::forward_region_wait(self, cx, cx.args.integer(2)?, further))
+            }
         }
     }
 

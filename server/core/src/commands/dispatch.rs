@@ -18,7 +18,7 @@ use super::services::Services;
 use super::session::{Modes, Session};
 use super::sharing::Sharing;
 use super::suspension::{Resumption, SuspendedRequest};
-use super::{invocation, slot_metering};
+use super::{invocation, last_write, slot_metering};
 use crate::clients::client::ClientFlags;
 
 /// The most bytes of arguments that the error of an unknown command shows.
@@ -196,6 +196,7 @@ fn forward(cx: &mut Context<'_>, redirection: Refusal) -> Outcome {
     if cx.session.queues(cx.entry) {
         queue(cx)
     } else {
+        last_write::note_forwarded(cx);
         cx.with_router(|router, cx| router.forward(cx, redirection))
     }
 }

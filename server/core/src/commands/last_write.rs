@@ -2,9 +2,11 @@
 
 use ferrokit_engine::KeyspaceId;
 use ferrokit_module::{Categories, Flags};
+use ferrokit_protocol::Command;
+use ferrokit_redis::Store;
 
 use super::context::Context;
-use super::entry::key_indexes;
+use super::entry::{CommandEntry, Treatment, key_indexes};
 
 /// The last write of a shared key since the client's previous wait, or else that of any key.
 #[derive(Debug, Clone)]
@@ -19,18 +21,48 @@ pub struct LastWrite {
 #[cold]
 pub(super) fn note(cx: &mut Context<'_>) {
     // A forwarded connection carries the writes of many clients.
-    if cx.session.routing.is_forwarded || cx.entry.flags.contains(Flags::ADMIN) {
-        return;
+    if !cx.session.routing.is_forwarded {
+        let database = cx.session.keyspace;
+        let last = &mut cx.session.extras.get_or_insert_default().last_write;
+        update(last, cx.services.store(), database, cx.entry, cx.args);
     }
-    let database = cx.session.keyspace;
+}
+
+/// Notes the writes of the current command or transaction, which another server is to run.
+pub(super) fn note_forwarded(cx: &mut Context<'_>) {
     let store = cx.services.store();
-    let indexes = key_indexes(cx.entry, cx.args);
-    let shared = indexes.iter().map(|it| cx.args.at(*it)).rfind(|key| store.shares(database, key));
-    let is_flush = indexes.is_empty() && cx.entry.categories.contains(Categories::KEYSPACE);
-    if indexes.is_empty() && !is_flush {
+    if !store.has_shared_keys() {
         return;
     }
-    let last = &mut cx.session.extras.get_or_insert_default().last_write;
+    let session = &mut *cx.session;
+    let mut last = session.extras.as_mut().and_then(|extras| extras.last_write.take());
+    let queue = session.queue().filter(|_| cx.entry.treatment.contains(Treatment::RUNS_QUEUE));
+    let queued = queue.iter().flat_map(|queue| &queue.requests);
+    let queued =
+        queued.map(|(number, it)| (cx.services.registry.by_number(*number), it.as_command()));
+    for (entry, args) in queued.chain([(cx.entry, cx.args)]) {
+        // Only the other server learns whether a script writes.
+        let may_script_write = entry.script.is_some() && !entry.flags.contains(Flags::READONLY);
+        if entry.flags.contains(Flags::WRITE) || may_script_write {
+            update(&mut last, store, session.keyspace, entry, args);
+        }
+    }
+    session.extras.get_or_insert_default().last_write = last;
+}
+
+fn update(
+    last: &mut Option<LastWrite>,
+    store: &Store,
+    database: KeyspaceId,
+    entry: &CommandEntry,
+    args: Command<'_>,
+) {
+    let indexes = key_indexes(entry, args);
+    let is_flush = indexes.is_empty() && entry.categories.contains(Categories::KEYSPACE);
+    if entry.flags.contains(Flags::ADMIN) || indexes.is_empty() && !is_flush {
+        return;
+    }
+    let shared = indexes.iter().map(|it| args.at(*it)).rfind(|key| store.shares(database, key));
     let is_pending = last.as_ref().is_some_and(|it| it.shared_key.is_some() && !it.is_awaited);
     if is_flush {
         *last = None;

@@ -9,6 +9,7 @@ mod detaching;
 #[cfg(all(feature = "graph", feature = "json", feature = "search", feature = "timeseries"))]
 mod pairs;
 mod random_mistakes;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 

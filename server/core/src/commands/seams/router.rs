@@ -67,10 +67,10 @@ pub struct SlotCost {
 
 /// Whose acknowledgements a client waits for. A router keeps a record of writes for each.
 #[derive(Clone, Copy)]
-pub enum Acknowledgers {
+pub enum Acknowledgers<'a> {
     Replicas,
-    /// Other stores that take writes to the same keys.
-    Peers,
+    /// Other stores that take writes to the same keys. The other servers get these further arguments.
+    Peers(&'a [Vec<u8>]),
 }
 
 /// A router's state for one session. The provided methods are those of a server with all slots.
@@ -162,7 +162,11 @@ pub trait SessionRouter: Send {
 
     /// Lets a wait ask the servers that have taken this client's writes. Returns false if there are
     /// none.
-    fn forward_wait(&mut self, cx: &mut Context<'_>, of: Acknowledgers) -> Result<bool, Refusal> {
+    fn forward_wait(
+        &mut self,
+        cx: &mut Context<'_>,
+        of: Acknowledgers<'_>,
+    ) -> Result<bool, Refusal> {
         Ok(false)
     }
 
