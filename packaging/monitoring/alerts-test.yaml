@@ -242,6 +242,18 @@ tests:
           - exp_labels: { job: ferrokit, instance: a, severity: critical }
             exp_annotations: { summary: "a refuses writes of shared keys, because their metadata fills its share." }
 
+  - name: homes may differ while one is moved, but not for longer
+    interval: 1m
+    input_series:
+      - { series: 'ferrokit_region_homes_disputed{job="ferrokit", instance="a"}', values: 0 1x7 }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: FerrokitRegionHomesDisputed }
+      - eval_time: 7m
+        alertname: FerrokitRegionHomesDisputed
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: a, severity: critical }
+            exp_annotations: { summary: "a and another region differ in region-homes, so locks and queues are not safe." }
+
   - name: a log is full for a region that is down and lacks more than it has
     interval: 1m
     input_series:

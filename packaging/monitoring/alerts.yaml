@@ -314,6 +314,13 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} refuses writes of shared keys, because their metadata fills its share."
+      - alert: FerrokitRegionHomesDisputed
+        expr: ferrokit_region_homes_disputed{job=~".*ferrokit.*"} == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} and another region differ in region-homes, so locks and queues are not safe."
       - alert: FerrokitRegionCopyLong
         expr: ferrokit_region_copying{job=~".*ferrokit.*"} == 1
         for: 1h

@@ -26,7 +26,7 @@ pub mod views;
 pub use copying::check_shareable;
 pub use ferrokit_redis::Result;
 pub use links::{
-    Options, Pass, PeerState, PeerStatus, Servers, Site, Status, Stream, Tuning, redirect,
+    Homes, Options, Pass, PeerState, PeerStatus, Servers, Site, Status, Stream, Tuning, redirect,
 };
 pub use region::{Region, is_linked, stored};
 pub use state::{Scope, Slots};

@@ -61,6 +61,14 @@ impl Feature for Regions {
 
     async fn upkeep(&self, server: &Services) {
         self.limit_shadows(server);
+        let has_rival = self.open.load_full().is_some_and(|it| it.region.take_proof_of_rival());
+        // A cluster decides by itself which of its servers leads.
+        if has_rival
+            && self.gate.is_none()
+            && let Err(refusal) = self.replication.note_rival(server).await
+        {
+            tracing::warn!(%refusal, "another server acts as this region, and that is not recorded");
+        }
     }
 
     async fn kept(&self, store: &Store) -> Result<Vec<Kept>, Refusal> {

@@ -58,6 +58,10 @@ impl Primary {
         }
     }
 
+    pub(crate) fn take_proof_of_rival(&self) -> bool {
+        self.state().rivals.take_proof()
+    }
+
     fn dial_due(self: &Arc<Self>, all: &mut BTreeMap<Target, Attempts>, redials: &mut u64) {
         let now = self.now();
         let state = self.state();
@@ -104,6 +108,7 @@ impl Primary {
         if peer.name != *region {
             return Err(failure(format!("the server at {address} is of region {}", peer.name)));
         }
+        self.state().rivals.note(&meeting.own, peer, self.now());
         self.learn_from(peer).await?;
         self.update(&|record| {
             let routes = record.routes.get_mut(region).into_iter().flatten();

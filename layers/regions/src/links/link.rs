@@ -10,13 +10,13 @@ use ferrokit_primitives::lock;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use super::Primary;
 use super::framing::{Connection, Input, Output};
 use super::message::{Ack, Beat, Chunk, CopyRequest, Greeting, Message, Rank, unexpected};
 use super::primary::reason;
 use super::receiver::Receiver;
 use super::sender::Sender;
 use super::skew::Skew;
+use super::{Homes, Primary};
 use crate::Result;
 
 const BEAT_INTERVAL: Duration = Duration::from_millis(250);
@@ -44,6 +44,8 @@ pub(super) struct Inbox {
     last_arrival: Duration,
     is_accepted: bool,
     skew: Skew,
+    /// The peer's. They are complete once the link is accepted.
+    pub(super) homes: Homes,
     /// How many merges the peer has asked for.
     pub(super) demands: u64,
     /// The copy that the peer has asked for.
@@ -150,15 +152,16 @@ impl Primary {
 
     async fn exchange(&self, link: &Arc<Link>, input: &mut Input) -> Result<()> {
         let Some(_attached) = self.attach(link).await? else { return Ok(()) };
+        let mut told_homes = Homes::new();
         // The peer must know this clock before it joins a deadline.
-        self.send_beat(link).await?;
+        self.send_beat(link, &mut told_homes).await?;
         let (queue, queued) = mpsc::channel(QUEUED_MAX);
         let (applied, acks) = watch::channel(Ack::default());
         let control = async {
             tokio::select! {
                 biased;
                 outcome = self.read(link, input, &queue) => outcome,
-                outcome = self.beat(link) => outcome,
+                outcome = self.beat(link, &mut told_homes) => outcome,
                 outcome = self.acknowledge(link, acks) => outcome,
             }
         };
@@ -206,6 +209,7 @@ impl Primary {
             match message {
                 Message::Bye => return Ok(()),
                 Message::Beat(beat) => self.take_beat(link, &beat),
+                Message::Homes(homes) => link.inbox().homes = homes,
                 Message::Ack(ack) => self.take_ack(link, ack)?,
                 Message::Copy(request) if link.own.is_live() => {
                     link.inbox().wanted_copy = Some(request);
@@ -250,14 +254,19 @@ impl Primary {
         Ok(())
     }
 
-    async fn beat(&self, link: &Link) -> Result<()> {
+    async fn beat(&self, link: &Link, told_homes: &mut Homes) -> Result<()> {
         loop {
             sleep(BEAT_INTERVAL).await;
-            self.send_beat(link).await?;
+            self.send_beat(link, told_homes).await?;
         }
     }
 
-    async fn send_beat(&self, link: &Link) -> Result<()> {
+    async fn send_beat(&self, link: &Link, told_homes: &mut Homes) -> Result<()> {
+        let homes = self.site.homes();
+        if homes != *told_homes {
+            link.send(Message::Homes(homes.clone()), false).await?;
+            *told_homes = homes;
+        }
         let wanted = self.state().wanted;
         let monotonic_ms = self.now().as_millis() as u64;
         let echo_ms = link.inbox().skew.echo_ms(monotonic_ms);

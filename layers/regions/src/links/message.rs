@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use ferrokit_redis::Refusal;
 
-use super::Servers;
 use super::framing::CONTROL_BYTES_MAX;
+use super::{Homes, Servers};
 use crate::copying::{Bookmark, Census, Question};
 use crate::crdt::{Epoch, Time, Writer};
 use crate::state::wire::{Wire, wire_fields};
@@ -70,6 +70,8 @@ messages! {
     15 Census(census: Census),
     /// Asks for all changes that have reached the store, and answers that.
     16 Seen(seen: Heard),
+    /// Replaces those of the sender, which has none at first. An earlier release ends the link.
+    17 Homes(homes: Homes),
 }
 
 #[derive(Debug)]
@@ -183,7 +185,7 @@ wire_fields!(Beat: wanted, wall_ms, monotonic_ms, echo_ms);
 
 impl Message {
     pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
-        let has_keys = matches!(bytes, [0 | 1 | 14 | 15, ..]);
+        let has_keys = matches!(bytes, [0 | 1 | 14 | 15 | 17, ..]);
         if !has_keys && bytes.len() > CONTROL_BYTES_MAX {
             return None;
         }
@@ -196,6 +198,7 @@ impl Message {
             Self::Hello(hello) => is_name(&hello.greeting.name) && is_valid(&hello.greeting.mesh),
             Self::Greeting(greeting) => is_name(&greeting.name) && is_valid(&greeting.mesh),
             Self::Enter(mesh) | Self::Gossip(mesh) => is_valid(mesh),
+            Self::Homes(homes) => homes.values().all(|name| is_name(name)),
             _ => true,
         }
     }

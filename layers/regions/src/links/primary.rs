@@ -11,6 +11,7 @@ use ferrokit_primitives::lock;
 use ferrokit_redis::{KeySet, Refusal, Store, Transaction};
 use tokio::sync::{Notify, RwLock, RwLockReadGuard};
 
+use super::rivals::Rivals;
 use super::sessions::Sessions;
 use super::tasks::Tasks;
 use super::{Options, Pass, Site, Tuning};
@@ -67,6 +68,7 @@ pub(super) struct State {
     pub(super) acknowledged: BTreeMap<String, Acknowledged>,
     pub(super) paused: BTreeSet<String>,
     pub(super) contacts: BTreeMap<String, Contact>,
+    pub(super) rivals: Rivals,
     /// Rises when all addresses should be dialed without a delay.
     pub(super) redials: u64,
     pub(super) shadow_entries: u64,

@@ -4,7 +4,7 @@ use ferrokit_engine::KeyspaceId;
 
 use super::primary::State;
 use super::sessions::Session;
-use super::{PeerState, PeerStatus, Primary, Status};
+use super::{PeerState, PeerStatus, Primary, Status, homes};
 use crate::Scope;
 use crate::state::Acknowledged;
 
@@ -20,6 +20,7 @@ impl Primary {
         let record = &state.record;
         let first = self.log.first();
         let peers = state.acknowledged.iter().filter(|_| !state.slots.is_empty());
+        let dispute = self.dispute_of_homes(&state, None);
         Status {
             is_copying: record.stale.is_some(),
             is_removed: record.is_removed(),
@@ -27,9 +28,13 @@ impl Primary {
             log_bytes: self.log.bytes(),
             log_commits: self.log.next() - first,
             shadow_entries: state.shadow_entries,
-            last_error: state.trouble().to_owned(),
+            last_error: state.trouble(dispute.as_deref()).to_owned(),
             peers: peers.map(|(name, known)| self.peer_status(&state, name, *known)).collect(),
         }
+    }
+
+    pub(crate) fn are_homes_disputed(&self) -> bool {
+        self.dispute_of_homes(&self.state(), None).is_some()
     }
 
     /// Returns how many other regions have all commits before a position, and share the key.
@@ -69,6 +74,16 @@ impl Primary {
         }
     }
 
+    /// Compares the homes with those of one linked region, or of all.
+    fn dispute_of_homes(&self, state: &State, name: Option<&str>) -> Option<String> {
+        let own = self.site.homes();
+        let links = state.sessions.iter().filter(|it| it.is_up()).filter_map(Session::link);
+        links.filter(|link| name.is_none_or(|name| link.peer.name == name)).find_map(|link| {
+            let shared = link.own.scope.intersection(&link.peer.scope);
+            homes::dispute(&own, &link.peer.name, &link.inbox().homes, &shared)
+        })
+    }
+
     fn peer_status(&self, state: &State, name: &str, known: Acknowledged) -> PeerStatus {
         let linked = state.sessions.of(name).filter(|session| session.is_up());
         let routed = linked.map(|it| state.record.route(name, &it.peer.servers.own).to_owned());
@@ -79,6 +94,8 @@ impl Primary {
         let peer_state = state.state_of(name);
         let is_failing = matches!(peer_state, PeerState::Down | PeerState::Merging);
         let contact = state.contacts.get(name).filter(|_| is_failing);
+        let error = contact.map(|contact| contact.error.clone());
+        let error = error.or_else(|| self.dispute_of_homes(state, Some(name)));
         PeerStatus {
             name: name.to_owned(),
             address: address.unwrap_or_default(),
@@ -86,19 +103,19 @@ impl Primary {
             lag_ms: known.pending_since_ms.map_or(0, |it| self.store.now().0.saturating_sub(it)),
             pending_commits: self.log.next().saturating_sub(known.position),
             clock_skew_ms: skews.max_by_key(|skew_ms| skew_ms.unsigned_abs()).unwrap_or(0),
-            error: contact.map(|contact| contact.error.clone()).unwrap_or_default(),
+            error: error.unwrap_or_default(),
         }
     }
 }
 
 impl State {
     /// Returns what needs an operator, or else the last error.
-    fn trouble(&self) -> &str {
+    fn trouble<'a>(&'a self, dispute: Option<&'a str>) -> &'a str {
         match &self.obstacle {
             _ if self.record.is_removed() => REMOVED,
             Some(obstacle) => obstacle,
             None if self.record.has_expired_early => EXPIRED_EARLY,
-            None => &self.last_error,
+            None => dispute.unwrap_or(&self.last_error),
         }
     }
 

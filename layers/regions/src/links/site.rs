@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use ferrokit_primitives::sort;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use super::Homes;
 use crate::Result;
 use crate::state::Slots;
 use crate::state::wire::wire_fields;
@@ -54,6 +55,11 @@ pub trait Site: Send + Sync {
 
     /// Returns the servers of this region, as far as they are known.
     fn servers(&self) -> Servers;
+
+    /// Returns the homes by which this server forwards commands. Its links compare them.
+    fn homes(&self) -> Homes {
+        Homes::new()
+    }
 
     /// Returns the slots whose keys this server writes now. It is asked for each batch.
     fn slots(&self) -> Slots;

@@ -36,7 +36,7 @@ pub struct PeerStatus {
     pub pending_commits: u64,
     /// How far its clock is ahead.
     pub clock_skew_ms: i64,
-    /// Why it is not online, or nothing.
+    /// Why it is not online, or how its homes differ, or nothing.
     pub error: String,
 }
 

@@ -127,6 +127,16 @@ impl Region {
         self.primary.keys.budget.is_exceeded()
     }
 
+    /// Whether a linked region has other [homes](Site::homes) for keys that both share.
+    pub fn are_homes_disputed(&self) -> bool {
+        self.primary.are_homes_disputed()
+    }
+
+    /// Returns once that another server with all slots has stayed linked as this region.
+    pub fn take_proof_of_rival(&self) -> bool {
+        self.primary.take_proof_of_rival()
+    }
+
     /// Returns what this run has done.
     pub fn counters(&self) -> &Counters {
         &self.primary.local.counters

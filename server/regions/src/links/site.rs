@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use ferrokit_redis::{Refusal, Result};
-use ferrokit_regions::{Pass, Servers, Site, Slots, Stream};
+use ferrokit_regions::{Homes, Pass, Servers, Site, Slots, Stream};
 use ferrokit_server_core::commands::seams::DOWN;
 use ferrokit_server_core::configuration::config::AppendFsync;
 use ferrokit_server_replication::state::stream::changes_of;
@@ -13,6 +13,7 @@ use ferrokit_slots::Route;
 use tokio::time::{sleep, timeout};
 
 use super::{RegionServices, dialing};
+use crate::parameters::RegionSettings;
 use crate::state::addresses;
 
 /// Neither the end of a lease nor the silence of a replica wakes a task, so a wait looks this often.
@@ -105,6 +106,10 @@ impl Site for OwnSite {
 
     fn servers(&self) -> Servers {
         servers(&self.0)
+    }
+
+    fn homes(&self) -> Homes {
+        self.0.settings.region().homes.get().0.clone()
     }
 
     fn slots(&self) -> Slots {

@@ -7,7 +7,7 @@ use ferrokit_regions::{Region, Status};
 pub(crate) type Figure = (&'static str, &'static str, u64);
 
 #[rustfmt::skip]
-pub(crate) fn gauges(region: &Region, status: &Status) -> [Figure; 6] {
+pub(crate) fn gauges(region: &Region, status: &Status) -> [Figure; 7] {
     [
         ("region_round", "The round of the store, which advances while changes settle", status.round),
         ("region_log_bytes", "The size of the commits that are kept for other regions", status.log_bytes),
@@ -15,6 +15,7 @@ pub(crate) fn gauges(region: &Region, status: &Status) -> [Figure; 6] {
         ("region_shadow_entries", "Entries with the metadata of changes that have not settled", status.shadow_entries),
         ("region_shadow_bytes", "Their estimated size", region.shadow_bytes()),
         ("region_shadows_full", "Whether they fill their share, so that writes of shared keys are refused", region.are_shadows_full().into()),
+        ("region_homes_disputed", "Whether a linked region has another home for some shared keys", region.are_homes_disputed().into()),
     ]
 }
 

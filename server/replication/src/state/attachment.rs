@@ -30,7 +30,7 @@ const DETACHED: Refusal = Refusal::text(
 enum Detachment {
     /// A backup or a clone. Its consumers have been told of that.
     Copy = 1,
-    /// A replica that has left a primary which may still lead.
+    /// A replica that has left a primary which may still lead, or a store that has found a rival.
     Replica = 2,
 }
 
@@ -48,6 +48,8 @@ pub(crate) enum Accession {
 #[derive(Default)]
 pub(super) struct Attachment {
     is_detached: AtomicBool,
+    /// Whether this process has been a replica, and has become a primary.
+    is_promoted: AtomicBool,
     /// The server that has gone on leading when this one left it.
     original: Mutex<Option<Primary>>,
 }
@@ -64,6 +66,7 @@ impl Replication {
 
     /// Decides on a store that has just become a primary, and has not acted yet.
     pub(crate) async fn review_attachment(&self, server: &Services, accession: Accession) {
+        self.attachment.is_promoted.store(accession != Accession::Restart, Ordering::SeqCst);
         // A server must start on a full or damaged device too.
         if let Err(refusal) = Box::pin(self.try_review(server, accession)).await {
             tracing::warn!(%refusal, "the origin of the store is not recorded");
@@ -91,6 +94,17 @@ impl Replication {
     pub async fn note_copy(&self, server: &Services) -> Outcome {
         self.detach(server, Detachment::Copy).await?;
         part(server, Parting::StepBack).await
+    }
+
+    /// Another server acts as this store. So this one has started on a copy that has the identity
+    /// of its original, such as the snapshot of a volume, or it has been replaced meanwhile.
+    pub async fn note_rival(&self, server: &Services) -> Outcome {
+        // The rival of a promoted replica is its former primary, which is to stop.
+        let is_promoted = self.attachment.is_promoted.load(Ordering::SeqCst);
+        if is_promoted || self.is_detached() || !self.settings.replication().detect_copies.get() {
+            return Ok(());
+        }
+        self.detach(server, Detachment::Replica).await
     }
 
     async fn detach(&self, server: &Services, detachment: Detachment) -> Outcome {

@@ -158,3 +158,26 @@ fn a_backup_of_a_region_reaches_no_other_until_it_is_attached() {
         run(&mut site.client(), "MGET order later -> [null 2]");
     }
 }
+
+#[test]
+fn a_copy_with_the_identity_of_its_original_is_detached_once_a_region_names_that() {
+    let mut eu = Site::new("--region eu");
+    let us = Site::new("--region us");
+    assert_eq!(regions::add(&mut eu.client(), us.port(), "").text(), "OK");
+    order(&mut eu.client(), "SET order 1");
+    await_exchange(&mut eu.client(), &mut us.client());
+    // After this start the directory tells nothing, like the snapshot of a volume.
+    let mut copy = Site::restored(&eu.save(), "--region eu --detect-copies no");
+    copy.options = "--region eu".to_owned();
+    copy.restart();
+    order(&mut copy.client(), "DEL order");
+    until("it has found its rival", || copy.is_detached());
+
+    eu.process = None;
+    copy.restart();
+    assert!(copy.is_detached());
+    run(&mut us.client(), "GET order -> 1");
+    order(&mut copy.client(), "ATTACH");
+    await_exchange(&mut copy.client(), &mut us.client());
+    run(&mut us.client(), "GET order -> null");
+}

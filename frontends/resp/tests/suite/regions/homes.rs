@@ -2,6 +2,7 @@
 
 use super::{await_exchange, pair};
 use crate::federation::{configure, run};
+use crate::support::{info_field, until};
 
 #[test]
 fn a_lock_and_a_counter_are_exclusive_and_survive_their_home() {
@@ -41,4 +42,25 @@ fn a_home_needs_an_upstream_and_a_shared_prefix() {
         let reply = configure(&mut us, "region-homes", homes);
         assert!(reply.contains(why), "{reply}");
     }
+}
+
+#[test]
+fn both_regions_report_homes_that_differ() {
+    let (servers, [mut eu, mut us]) = pair(&[]);
+    let await_dispute = |client: &mut _, expected| {
+        until("the homes are compared", || info_field(client, "region_homes_disputed") == expected);
+    };
+    assert_eq!(configure(&mut eu, "region-homes", "jobs:=eu"), "OK");
+    [&mut eu, &mut us].into_iter().for_each(|client| await_dispute(client, "1"));
+    let told = "region-homes differs: the home of jobs:* is none here and eu in eu";
+    assert_eq!(info_field(&mut us, "region_last_error"), told);
+    assert!(format!("{:?}", us.ask("REGION LIST")).contains(told));
+
+    let upstream = format!("eu=redis://127.0.0.1:{}", servers[0].server.port());
+    assert_eq!(configure(&mut us, "federation-upstreams", &upstream), "OK");
+    assert_eq!(configure(&mut us, "region-homes", "jobs:=eu"), "OK");
+    [&mut eu, &mut us].into_iter().for_each(|client| await_dispute(client, "0"));
+
+    assert_eq!(configure(&mut eu, "region-homes", ""), "OK");
+    await_dispute(&mut us, "1");
 }
