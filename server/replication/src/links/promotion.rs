@@ -74,6 +74,9 @@ pub(super) async fn promote(services: &ReplicationServices) -> Result<()> {
         false => Cause::Start,
     };
     services.state.lead(store, cause).await?;
+    if cause == Cause::Promotion {
+        services.state.note_promotion();
+    }
     for tenant in services.awake_tenants.all() {
         tenant.store().become_primary().await;
     }

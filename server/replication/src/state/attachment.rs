@@ -48,7 +48,7 @@ pub(crate) enum Accession {
 #[derive(Default)]
 pub(super) struct Attachment {
     is_detached: AtomicBool,
-    /// Whether this process has been a replica, and has become a primary.
+    /// Whether this process has taken over from a primary that it had followed.
     is_promoted: AtomicBool,
     /// The server that has gone on leading when this one left it.
     original: Mutex<Option<Primary>>,
@@ -66,7 +66,6 @@ impl Replication {
 
     /// Decides on a store that has just become a primary, and has not acted yet.
     pub(crate) async fn review_attachment(&self, server: &Services, accession: Accession) {
-        self.attachment.is_promoted.store(accession != Accession::Restart, Ordering::SeqCst);
         // A server must start on a full or damaged device too.
         if let Err(refusal) = Box::pin(self.try_review(server, accession)).await {
             tracing::warn!(%refusal, "the origin of the store is not recorded");
@@ -94,6 +93,10 @@ impl Replication {
     pub async fn note_copy(&self, server: &Services) -> Outcome {
         self.detach(server, Detachment::Copy).await?;
         part(server, Parting::StepBack).await
+    }
+
+    pub(crate) fn note_promotion(&self) {
+        self.attachment.is_promoted.store(true, Ordering::SeqCst);
     }
 
     /// Another server acts as this store. So this one has started on a copy that has the identity

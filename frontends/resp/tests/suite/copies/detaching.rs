@@ -181,3 +181,27 @@ fn a_copy_with_the_identity_of_its_original_is_detached_once_a_region_names_that
     await_exchange(&mut copy.client(), &mut us.client());
     run(&mut us.client(), "GET order -> null");
 }
+
+#[test]
+fn a_primary_that_returns_after_a_failover_is_detached_until_it_follows() {
+    let [mut old, mut new] = [(); 2].map(|()| Site::new("--region eu"));
+    let us = Site::new("--region us");
+    assert_eq!(regions::add(&mut old.client(), us.port(), "").text(), "OK");
+    new.follow(&old);
+    await_exchange(&mut old.client(), &mut us.client());
+    run(&mut old.client(), "SET order 1 -> OK\nWAIT 1 0 -> 1");
+    old.process = None;
+    new.promote();
+    order(&mut new.client(), "SET order 2");
+    await_exchange(&mut new.client(), &mut us.client());
+
+    old.restart();
+    until("it has found its rival", || old.is_detached());
+    assert!(!new.is_detached());
+    old.follow(&new);
+    new.process = None;
+    old.promote();
+    assert!(!old.is_detached());
+    await_exchange(&mut old.client(), &mut us.client());
+    run(&mut old.client(), "GET order -> 2");
+}
