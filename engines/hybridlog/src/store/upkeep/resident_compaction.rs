@@ -5,6 +5,8 @@
 //! flush or a read. So this begins long before [`disk_compaction`](super::disk_compaction) would,
 //! and the memory in use follows the live data, however far away its budget is.
 
+use std::time::Duration;
+
 use ferrokit_engine::Result;
 use ferrokit_storage::Progress;
 
@@ -31,6 +33,8 @@ const GARBAGE_PARTS: u64 = 3;
 /// Below this many bytes for a record, a copy costs by the record, and mostly in cache misses.
 const SMALL_RECORD_BYTES: u64 = 256;
 const REPLAYED_BYTES_OF_SMALL_STORE: u64 = 1 << 30;
+/// Steady writers soon need the freed frames again, and the system would have to clear them first.
+const GIVE_BACK_PERIOD: Duration = Duration::from_secs(1);
 
 /// The task that compacts pages in memory.
 #[derive(Default)]
@@ -39,6 +43,8 @@ pub(super) struct ResidentCompaction {
     has_small_records: bool,
     /// How many frames were freed since the last ones were given back to the system.
     freed_frames: usize,
+    next_give_back: Duration,
+    give_back_alarm: Alarm,
     alarm: Alarm,
 }
 
@@ -51,7 +57,7 @@ impl ResidentCompaction {
     pub(super) fn step(&mut self, disk: DiskStore<'_>) -> Result<Progress> {
         let DiskStore { store, tiers, .. } = disk;
         if !self.is_due(disk) {
-            store.log.give_back_free(1, std::mem::take(&mut self.freed_frames));
+            self.give_back_frames(disk);
             return Ok(Progress::Idle);
         }
         let page = store.log.begin_page();
@@ -87,6 +93,18 @@ impl ResidentCompaction {
             tiers.job.checkpoints.add();
         }
         Ok(Progress::More)
+    }
+
+    fn give_back_frames(&mut self, disk: DiskStore<'_>) {
+        if self.freed_frames == 0 {
+            return;
+        }
+        let now = disk.store.clock.monotonic();
+        if now < self.next_give_back {
+            return self.give_back_alarm.set(disk.tiers, self.next_give_back - now);
+        }
+        disk.store.log.give_back_free(1, std::mem::take(&mut self.freed_frames));
+        self.next_give_back = now + GIVE_BACK_PERIOD;
     }
 
     fn is_due(&self, disk: DiskStore<'_>) -> bool {
