@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ferrokit_conformance::Rng;
 use ferrokit_engine::{Edit, EditBatch, EditBatches, KvEngine, KvEngineExt, WriteBatch};
@@ -75,6 +76,28 @@ fn values_that_outgrow_their_records_leave_little_garbage_and_touch_no_disk() {
     }
     assert_eq!((stat(&engine, "disk_bytes"), stat(&engine, "cold_reads")), (0, 0));
     check(&host, &engine, &model, 0..300);
+}
+
+#[test]
+fn freed_frames_go_back_to_the_system_once_a_second() {
+    let machine = SimMachine::new(1);
+    let host = machine.host();
+    let engine = open(&host);
+    let memory_after_burst = |keys: u32| {
+        for key in (0..keys).map(u32::to_le_bytes) {
+            host.wait(engine.put(KS, &key, &[7; 300], None, &OS)).unwrap();
+        }
+        for key in (0..keys).map(u32::to_le_bytes) {
+            host.wait(engine.delete(KS, &key, &OS)).unwrap();
+        }
+        host.settle();
+        stat(&engine, "memory_bytes")
+    };
+    memory_after_burst(500);
+    let kept = memory_after_burst(5000);
+    machine.clock().advance(Duration::from_secs(1));
+    let later = memory_after_burst(500);
+    assert!(kept > later + 5000 * 300 / 2, "{kept} bytes, and then {later}");
 }
 
 #[test]
