@@ -120,6 +120,11 @@ impl<'a> Command<'a> {
         self.bytes.get(start..start + place.len as usize)
     }
 
+    #[inline(always)]
+    pub(crate) fn len_of(&self, index: usize) -> Option<usize> {
+        self.places.get(index).map(|place| place.len as usize)
+    }
+
     /// Argument `index`.
     ///
     /// # Panics

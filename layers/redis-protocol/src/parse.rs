@@ -147,22 +147,33 @@ fn parse_array(
     input: &[u8],
     arguments: &mut Arguments,
 ) -> Result<Parsed, ProtocolError> {
-    let line = match line_at(input, 1, limits.line_bytes) {
-        Line::Whole { text, next } => (text, next),
-        Line::Unfinished => return Ok(Parsed::Incomplete { needed: input.len() + 1 }),
-        Line::TooLong => return Err(ProtocolError::TooBigCount),
+    let (count, next) = match *input {
+        [_, digit @ b'1'..=b'9', b'\r', _, ..] if limits.line_bytes > 1 => {
+            (i64::from(digit - b'0'), 4)
+        }
+        _ => match line_at(input, 1, limits.line_bytes) {
+            Line::Whole { text, next } => {
+                (parse_integer(text).ok_or(ProtocolError::InvalidCount)?, next)
+            }
+            Line::Unfinished => return Ok(Parsed::Incomplete { needed: input.len() + 1 }),
+            Line::TooLong => return Err(ProtocolError::TooBigCount),
+        },
     };
-    let count = parse_integer(line.0).ok_or(ProtocolError::InvalidCount)?;
     if count > i64::from(limits.arguments) {
         return Err(ProtocolError::InvalidCount);
     }
     arguments.reset();
+    arguments.position = next;
     // A count that is not positive is a request without arguments.
-    arguments.missing = Some(u32::try_from(count).unwrap_or(0));
-    arguments.position = line.1;
+    let missing = parse_short_bulks(limits, input, arguments, u32::try_from(count).unwrap_or(0));
+    if missing == 0 {
+        return Ok(Parsed::Request { len: arguments.position });
+    }
+    arguments.missing = Some(missing);
     parse_bulks(limits, input, arguments)
 }
 
+#[inline(never)]
 fn parse_bulks(
     limits: &ParseLimits,
     input: &[u8],
@@ -219,7 +230,7 @@ fn parse_bulks(
 
 /// Takes the next arguments as long as they are whole, valid and shorter than 1,000 bytes, which
 /// nearly all are. Returns how many are still missing.
-#[inline]
+#[inline(always)]
 fn parse_short_bulks(
     limits: &ParseLimits,
     input: &[u8],
@@ -230,15 +241,16 @@ fn parse_short_bulks(
         return missing;
     }
     let input = &input[..input.len().min(limits.request_bytes).min(u32::MAX as usize)];
-    let digit = |byte: &u8| u32::from(byte - b'0');
+    let digit = |byte: u8| u32::from(byte - b'0');
     let mut position = arguments.position;
-    while missing > 0 {
-        let (len, header_len) = match input.get(position..) {
-            Some([b'$', a @ b'0'..=b'9', b'\r', ..]) => (digit(a), 4),
-            Some([b'$', a @ b'1'..=b'9', b @ b'0'..=b'9', b'\r', ..]) => {
-                (digit(a) * 10 + digit(b), 5)
-            }
-            Some([b'$', a @ b'1'..=b'9', b @ b'0'..=b'9', c @ b'0'..=b'9', b'\r', ..]) => {
+    // The longest of these headers has as many bytes as a whole empty argument.
+    while missing > 0
+        && let Some(header) = input.get(position..).and_then(<[u8]>::first_chunk::<6>)
+    {
+        let (len, header_len) = match *header {
+            [b'$', a @ b'0'..=b'9', b'\r', ..] => (digit(a), 4),
+            [b'$', a @ b'1'..=b'9', b @ b'0'..=b'9', b'\r', ..] => (digit(a) * 10 + digit(b), 5),
+            [b'$', a @ b'1'..=b'9', b @ b'0'..=b'9', c @ b'0'..=b'9', b'\r', _] => {
                 (digit(a) * 100 + digit(b) * 10 + digit(c), 6)
             }
             _ => break,

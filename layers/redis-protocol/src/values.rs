@@ -13,8 +13,14 @@ const KEYWORD_BYTES: usize = 64;
 
 impl Command<'_> {
     /// Whether there is an argument `index`, and it is this word in any case.
-    #[inline]
+    #[inline(always)]
     pub fn is(&self, index: usize, word: &str) -> bool {
+        // A command tries its options one by one, and their lengths tell most apart without a call.
+        self.len_of(index) == Some(word.len()) && self.has_letters(index, word)
+    }
+
+    #[inline(never)]
+    fn has_letters(&self, index: usize, word: &str) -> bool {
         self.get(index).is_some_and(|argument| argument.eq_ignore_ascii_case(word.as_bytes()))
     }
 
