@@ -14,6 +14,7 @@
 //! Slots are written without a lock, so a race may lose a use. A full bucket forgets its coldest
 //! key, and a key that the table does not know counts as the coldest of all.
 
+use std::hint::select_unpredictable;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -198,13 +199,17 @@ impl AccessTable {
             return (slot, Some(word));
         }
         let segment_bits = (self.segment_mask.load(Relaxed) as u64) << TAG_SHIFT;
-        let worth = |slot: &&AtomicU64| match slot.load(Relaxed) {
-            // The key has belonged to another segment since the table doubled.
-            word if (word ^ hash) & segment_bits != 0 => 0,
-            word if word & RESIDENT == 0 => word & TIME_MAX,
-            word => RESIDENT | heat(word),
+        let worth = |word: u64| {
+            let heat = if word & RESIDENT == 0 { word & TIME_MAX } else { heat(word) };
+            // Such a key has belonged to another segment since the table doubled.
+            let has_left = (word ^ hash) & segment_bits != 0;
+            select_unpredictable(has_left, 0, word & RESIDENT | heat)
         };
-        (bucket.0.iter().min_by_key(worth).unwrap_or(&bucket.0[0]), None)
+        // With the index in its lowest bits, the least number is found without a branch.
+        let slots = BUCKET_SLOTS as u64;
+        let ranks = bucket.0.iter().zip(0..).map(|(it, at)| worth(it.load(Relaxed)) * slots + at);
+        let least = ranks.fold(u64::MAX, u64::min);
+        (&bucket.0[(least % slots) as usize], None)
     }
 
     #[inline]
@@ -233,8 +238,11 @@ impl AccessTable {
 impl Bucket {
     #[inline]
     fn find(&self, hash: u64) -> Option<(&AtomicU64, u64)> {
+        // The words with this tag form a range, less the 0 of a free slot. That takes one comparison.
+        let first = (hash >> TAG_SHIFT << TAG_SHIFT).max(1);
+        let last = hash | ((1 << TAG_SHIFT) - 1);
         let mut words = self.0.iter().map(|slot| (slot, slot.load(Relaxed)));
-        words.find(|(_, word)| (word ^ hash) >> TAG_SHIFT == 0 && *word != 0)
+        words.find(|(_, word)| word.wrapping_sub(first) <= last - first)
     }
 }
 
@@ -294,6 +302,17 @@ mod tests {
         table.forget(mixed(2));
         count_both();
         assert_eq!([1, 2].map(|key| table.frequency(mixed(key), options)), [6, 5]);
+    }
+
+    #[test]
+    fn the_lowest_and_the_highest_tags_are_told_from_their_neighbours_and_from_free_slots() {
+        let table = AccessTable::default();
+        let highest = u64::MAX >> TAG_SHIFT;
+        for hash in [1, 0, highest - 1, highest].map(|tag| tag << TAG_SHIFT) {
+            assert_eq!(table.last_use(hash), None);
+            table.note(hash);
+            assert_eq!(table.last_use(hash), Some(TIME_START));
+        }
     }
 
     #[test]
