@@ -11,13 +11,13 @@
 //! - It runs no command outside the write before the end. That would also wait for its own claim.
 
 use ferrokit_engine::{CommitTicket, KeyspaceId};
-use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::{Refusal, Result};
 use smallvec::SmallVec;
 
 use super::sections::{FIELDS, MEMBERS};
 use super::table::{Table, page_of};
 use super::{Collection, scored};
+use crate::concurrency::Boxed;
 use crate::concurrency::claims::Claim;
 use crate::db::Db;
 use crate::drafts::{CombinedWrite, Ending, OpenWrite, Sharing, Size};
@@ -98,58 +98,55 @@ impl CombinedWrite {
 }
 
 impl<'c> Collection<'c> {
-    /// Opens a collection for changes, as a part of `combined` if the key exists.
-    #[inline]
-    pub(super) fn combine(
-        db: Db<'c>,
-        key: &'c [u8],
-        kind: Kind,
-        combined: &'c mut CombinedWrite,
-    ) -> impl Future<Output = Result<Self>> {
-        compiled_once(async move {
-            // Another command may commit these changes.
-            ferrokit_work::note_write();
-            let Some(open) = &combined.open else {
-                return Box::pin(Self::begin_combined(db, key, kind, combined)).await;
-            };
-            if !open.claim.name().is(db.keyspace, key) {
-                return Err(Refusal::text("ERR the combined write is of another key"));
-            }
-            db.touch_hashed(open.claim.name().hash);
-            if open.kind != kind {
-                return Err(Refusal::WRONG_TYPE);
-            }
-            Self::resume(db, key, kind, combined)
-                .ok_or(Refusal::text("ERR the collection is in use"))
-        })
-    }
-
-    async fn begin_combined(
+    /// Opens a collection for changes, as a part of `combined`, which is open. That never waits.
+    pub(super) fn join_combined(
         db: Db<'c>,
         key: &'c [u8],
         kind: Kind,
         combined: &'c mut CombinedWrite,
     ) -> Result<Self> {
-        let mut collection = Self::new(db, key, kind);
-        collection.lock().await;
-        collection.read_head().await?;
-        collection.check_merge_rule()?;
-        collection.begin_description();
-        if collection.exists
-            && let Some(claim) = collection.claim.as_mut().and_then(Claim::take_owned)
-        {
-            combined.open = Some(OpenWrite {
-                claim,
-                kind,
-                expire_at: collection.expire_at,
-                ticket: CommitTicket::NONE,
-                durability: collection.db.durability(),
-                revision: collection.draft.revision(),
-                header: collection.draft.header.clone(),
-            });
-            collection.sharing = Sharing::Combined(combined);
+        // Another command may commit these changes.
+        ferrokit_work::note_write();
+        let open = combined.open.as_ref().filter(|open| open.claim.name().is(db.keyspace, key));
+        let open = open.ok_or(Refusal::text("ERR the combined write is of another key"))?;
+        db.touch_hashed(open.claim.name().hash);
+        if open.kind != kind {
+            return Err(Refusal::WRONG_TYPE);
         }
-        Ok(collection)
+        Self::resume(db, key, kind, combined).ok_or(Refusal::text("ERR the collection is in use"))
+    }
+
+    /// Opens a collection for changes. If the key exists, that opens `combined`.
+    pub(super) fn begin_combined(
+        db: Db<'c>,
+        key: &'c [u8],
+        kind: Kind,
+        combined: &'c mut CombinedWrite,
+    ) -> Boxed<'c, Self> {
+        Box::pin(async move {
+            // Another command may commit these changes.
+            ferrokit_work::note_write();
+            let mut collection = Self::new(db, key, kind);
+            collection.lock().await;
+            collection.read_head().await?;
+            collection.check_merge_rule()?;
+            collection.begin_description();
+            if collection.exists
+                && let Some(claim) = collection.claim.as_mut().and_then(Claim::take_owned)
+            {
+                combined.open = Some(OpenWrite {
+                    claim,
+                    kind,
+                    expire_at: collection.expire_at,
+                    ticket: CommitTicket::NONE,
+                    durability: collection.db.durability(),
+                    revision: collection.draft.revision(),
+                    header: collection.draft.header,
+                });
+                collection.sharing = Sharing::Combined(combined);
+            }
+            Ok(collection)
+        })
     }
 
     #[inline]
@@ -192,7 +189,7 @@ impl<'c> Collection<'c> {
         open.durability = durability;
         self.db.tally.changes += u64::from(open.revision != self.draft.revision());
         open.revision = self.draft.revision();
-        open.header.clone_from(&self.draft.header);
+        open.header = self.draft.header;
         open.expire_at = self.expire_at;
         true
     }

@@ -9,26 +9,22 @@ use ferrokit_protocol::refusal::Result;
 
 use super::Collection;
 use crate::concurrency::key_name::KeyName;
-use crate::db::Db;
-use crate::drafts::{KeptRead, ReadSource, Sharing};
-use crate::layout::kind::Kind;
+use crate::drafts::{KeptRead, LentDraft, ReadSource, Sharing};
 
 /// A read that has copied more is not kept.
 const BYTES_MAX: usize = 32 << 10;
 
 impl<'c> Collection<'c> {
-    /// Opens a collection for reading, from the copies of `kept` if they are valid.
+    /// Takes the head and the pages from `kept` if they are valid, and otherwise reads the head.
     pub(super) fn read_again(
-        db: Db<'c>,
-        key: &'c [u8],
-        kind: Kind,
+        &mut self,
         kept: &'c mut KeptRead,
-    ) -> impl Future<Output = (Self, Result<()>)> {
+    ) -> impl Future<Output = Result<()>> {
         compiled_once(async move {
-            let store = db.store;
+            let store = self.db.store;
             if let Some(source) = &kept.source
-                && source.name.is(db.keyspace, key)
-                && source.kind == kind
+                && source.name.is(self.db.keyspace, self.key)
+                && source.kind == self.kind
                 && source.expire_at.is_none_or(|at| store.now() < at)
                 && let Some(pages) = kept.draft.as_ref().map(|draft| draft.header.pages())
             {
@@ -36,34 +32,33 @@ impl<'c> Collection<'c> {
                     Some(id) => Some(store.paging().share(id).await),
                     None => None,
                 };
-                if store.stripes().version(source.name.hash) == Some(source.version)
+                if store.stripes().version(self.hash) == Some(source.version)
                     && let Some(draft) = kept.draft.take()
                 {
-                    let mut collection = Self::with_draft(db, key, source.name.hash, kind, draft);
-                    collection.exists = true;
-                    collection.expire_at = source.expire_at;
-                    collection.latch = latch;
-                    collection.db.tally.join(source.ticket);
-                    collection.db.touch_hashed(collection.hash);
-                    collection.sharing = Sharing::Read(kept);
-                    return (collection, Ok(()));
+                    self.draft = LentDraft::new(draft);
+                    self.exists = true;
+                    self.expire_at = source.expire_at;
+                    self.latch = latch;
+                    self.db.tally.join(source.ticket);
+                    self.db.touch_hashed(self.hash);
+                    self.sharing = Sharing::Read(kept);
+                    return Ok(());
                 }
             }
             kept.clear();
-            let mut collection = Self::new(db, key, kind);
-            let version = store.stripes().version(collection.hash);
-            let read = collection.read_head_latched().await;
-            if let Some(version) = version.filter(|_| read.is_ok() && collection.exists) {
+            let version = store.stripes().version(self.hash);
+            self.read_head_latched().await?;
+            if let Some(version) = version.filter(|_| self.exists) {
                 kept.source = Some(ReadSource {
-                    name: KeyName::with_hash(collection.hash, collection.db.keyspace, key),
-                    kind,
+                    name: KeyName::with_hash(self.hash, self.db.keyspace, self.key),
+                    kind: self.kind,
                     version,
-                    expire_at: collection.expire_at,
+                    expire_at: self.expire_at,
                     ticket: CommitTicket::NONE,
                 });
-                collection.sharing = Sharing::Read(kept);
+                self.sharing = Sharing::Read(kept);
             }
-            (collection, read)
+            Ok(())
         })
     }
 

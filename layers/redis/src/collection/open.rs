@@ -44,16 +44,15 @@ impl Db<'_> {
         key: &'c [u8],
         kind: impl Into<Kind>,
     ) -> Result<Collection<'c>> {
-        let (mut collection, read) = match self.split_sharing() {
-            (db, Sharing::Read(kept)) => Collection::read_again(db, key, kind.into(), kept).await,
-            (db, _) => {
-                let mut collection = Collection::new(db, key, kind.into());
-                let read = collection.read_head_latched().await;
-                (collection, read)
-            }
+        let (db, sharing) = self.split_sharing();
+        let mut collection = Collection::new(db, key, kind.into());
+        let read = match sharing {
+            Sharing::Read(kept) => collection.read_again(kept).await,
+            _ => collection.read_head_latched().await,
         };
         collection.db.looked_up(key, collection.exists);
-        read.map(|()| collection)
+        read?;
+        Ok(collection)
     }
 
     /// Copies a string, or opens a collection of any kind for reading. `None` if the key is absent.
@@ -136,7 +135,10 @@ impl Db<'_> {
     ) -> Result<Collection<'c>> {
         let (db, sharing) = self.split_sharing();
         if let Sharing::Combined(combined) = sharing {
-            return Collection::combine(db, key, kind.into(), combined).await;
+            if combined.is_open() {
+                return Collection::join_combined(db, key, kind.into(), combined);
+            }
+            return Collection::begin_combined(db, key, kind.into(), combined).await;
         }
         let mut collection = Collection::new(db, key, kind.into());
         collection.lock().await;
@@ -154,7 +156,11 @@ impl Db<'_> {
     ) -> Result<Collection<'c>> {
         let (db, sharing) = self.split_sharing();
         if let Sharing::Combined(combined) = sharing {
-            let mut collection = Collection::combine(db, key, kind.into(), combined).await?;
+            let mut collection = if combined.is_open() {
+                Collection::join_combined(db, key, kind.into(), combined)?
+            } else {
+                Collection::begin_combined(db, key, kind.into(), combined).await?
+            };
             collection.db.looked_up(key, collection.exists);
             return Ok(collection);
         }

@@ -66,7 +66,7 @@ async fn assert_all_free(collection: &mut Collection<'_>) {
     while collection.has_detached() {
         collection.free_detached_leaf().await.unwrap();
     }
-    let Header { mut first_free, nodes, sections, .. } = collection.draft.header.clone();
+    let Header { mut first_free, nodes, sections, .. } = collection.draft.header;
     assert!(sections[..5].iter().all(|it| it.weight == 0 && it.shape <= 1), "{sections:?}");
     for _ in 0..nodes {
         assert_ne!(first_free, 0, "a node is lost");

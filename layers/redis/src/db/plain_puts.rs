@@ -4,6 +4,8 @@
 //! is written this way, and so are the SETs of a pipeline. Only a record needs claims, for the order
 //! of each key's writes.
 
+use std::cell::LazyCell;
+
 use ferrokit_engine::UnixMillis;
 use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
@@ -75,12 +77,13 @@ impl<'s> Db<'s> {
         }
         let written = commit.await;
         self.tally.join(written?.ticket);
+        let now = LazyCell::new(|| store.now());
         for (put, write) in puts.iter().zip(&mut writes) {
             store.note_access(write.hash());
             // Now, because the end of this write would outdate the deadline of a later put of its key.
             write.modified();
             if let Some(at) = put.expire_at {
-                self.note_expiry(write, put.key, at);
+                store.note_expiry_with_clock(self.keyspace, put.key, at, || *now);
             }
         }
         drop(writes);

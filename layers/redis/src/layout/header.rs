@@ -75,7 +75,7 @@ pub(crate) struct Section {
 }
 
 /// What a head says about its collection.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Header {
     pub(crate) encoding: Encoding,
     pub(crate) id: CollectionId,

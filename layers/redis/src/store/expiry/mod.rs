@@ -183,11 +183,23 @@ impl Store {
     /// Records an expiry that the holder of the key has written.
     #[inline]
     pub(crate) fn note_expiry(&self, database: KeyspaceId, key: &[u8], at: UnixMillis) {
+        self.note_expiry_with_clock(database, key, at, || self.now());
+    }
+
+    /// The same for keys that share a reading of the clock, which must follow their write.
+    #[inline]
+    pub(crate) fn note_expiry_with_clock(
+        &self,
+        database: KeyspaceId,
+        key: &[u8],
+        at: UnixMillis,
+        now: impl FnOnce() -> UnixMillis,
+    ) {
         let ExpirySchedule { has_index, listening, search, .. } = &self.expiry_schedule;
         search.note_database(database);
         if self.keeps_deadlines() {
             self.keep_deadline(database, key, at);
-        } else if *has_index && listening.is_completed() && at <= self.now() {
+        } else if *has_index && listening.is_completed() && at <= now() {
             self.note_late_key(database, key);
         }
     }
