@@ -26,6 +26,8 @@ pub struct CommandEntry {
     pub script: Option<ScriptSource>,
     /// Present if its handler also takes a [`Run`](super::run::Run) of requests that only put strings.
     pub(super) count_puts: Option<CountPuts>,
+    /// Whether it may be ended before its commit. Others always run to their end.
+    pub(super) is_stoppable: bool,
     /// The module that a program has added it with.
     pub module: Option<&'static str>,
 }
@@ -42,6 +44,7 @@ impl CommandEntry {
             scope: None,
             script: None,
             count_puts: None,
+            is_stoppable: false,
             module: None,
         }
     }

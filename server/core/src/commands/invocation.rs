@@ -45,8 +45,8 @@ pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
     }
     let began = metering::begin(cx);
     let had_room = !cx.reply.has_overflowed();
-    let was_stoppable = work::replace_stoppable(entry.is_stoppable());
-    let is_inside_stoppable = was_stoppable && !entry.is_stoppable();
+    let was_stoppable = work::replace_stoppable(entry.is_stoppable);
+    let is_inside_stoppable = was_stoppable && !entry.is_stoppable;
     let held_before = is_inside_stoppable.then(|| cx.session.client.work.held_bytes());
     let supervised = Supervised::of(cx);
     let mut memory = work::Reservation::default();
@@ -89,7 +89,7 @@ pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
     }
     metering::end(cx, began, &outcome);
     large_commands::note(cx, mark);
-    if entry.is_audited() && cx.services.access.audit.is_on() {
+    if cx.services.access.audit.is_on() && entry.is_audited() {
         audit(cx, cx.request(), outcome.is_ok());
     }
     if let Err(refusal) = outcome {

@@ -215,6 +215,7 @@ fn number(entries: &mut [CommandEntry]) -> Result<(), String> {
             Some(_) => return Err(faulty("its container is not declared beside it")),
         }
         entries[index].number = number;
+        entries[index].is_stoppable = entries[index].changes_only_in_its_commit();
     }
     Ok(())
 }
@@ -262,22 +263,33 @@ impl Index {
     }
 }
 
-/// Folds a name into one word, in lower case. Returns `None` if it is too long.
+/// Folds a name into one word, in lower case. Returns `None` if it is empty or too long.
 ///
-/// The word begins with a 1, so that leading zero bytes make another name.
+/// The word has the start and the end of the name, which overlap or meet, and its length. So it
+/// takes no loop.
 #[inline]
 fn fold(name: &[u8]) -> Option<u128> {
-    if name.len() > NAME_BYTES_MAX {
-        return None;
-    }
-    let word = name.iter().fold(1, |word, &byte| word << 8 | u128::from(byte));
-    Some(to_lower_case(word))
+    let len = name.len();
+    let (low, high) = match len {
+        1..4 => (u32::from_le_bytes([name[0], name[len / 2], name[len - 1], 0]).into(), 0),
+        4..8 => {
+            let start = u32::from_le_bytes(*name.first_chunk()?);
+            let end = u32::from_le_bytes(*name.last_chunk()?);
+            (u64::from(end) << 32 | u64::from(start), 0)
+        }
+        8..=NAME_BYTES_MAX => {
+            let end = u64::from_le_bytes(*name.last_chunk()?);
+            (u64::from_le_bytes(*name.first_chunk()?), to_lower_case(end) & !0xFF)
+        }
+        _ => return None,
+    };
+    Some(u128::from(high | len as u64) << 64 | u128::from(to_lower_case(low)))
 }
 
 /// Turns the capitals among the bytes of a word into small letters, all at once.
 #[inline]
-fn to_lower_case(word: u128) -> u128 {
-    let each = |byte: u8| u128::from_ne_bytes([byte; 16]);
+fn to_lower_case(word: u64) -> u64 {
+    let each = |byte: u8| u64::from_ne_bytes([byte; 8]);
     // Adding to seven bits sets the eighth from a threshold on, and never carries beyond it.
     let low_bits = word & each(0x7f);
     let from_a = low_bits + each(0x80 - b'A');
@@ -293,8 +305,21 @@ mod tests {
     #[test]
     fn only_capitals_are_lowered() {
         for byte in 0..=u8::MAX {
-            let lowered = super::to_lower_case(u128::from_ne_bytes([byte; 16]));
-            assert_eq!(lowered.to_ne_bytes(), [byte.to_ascii_lowercase(); 16]);
+            let lowered = super::to_lower_case(u64::from_ne_bytes([byte; 8]));
+            assert_eq!(lowered.to_ne_bytes(), [byte.to_ascii_lowercase(); 8]);
+        }
+    }
+
+    #[test]
+    fn every_byte_and_the_length_of_a_name_are_in_its_word() {
+        let mut words = std::collections::HashSet::new();
+        for len in 1..=super::NAME_BYTES_MAX {
+            for changed in 0..=len {
+                let letter = |index| if index == changed { b'b' } else { b'a' };
+                let name: Vec<u8> = (0..len).map(letter).collect();
+                assert_eq!(super::fold(&name), super::fold(&name.to_ascii_uppercase()));
+                assert!(words.insert(super::fold(&name).unwrap()), "{}", name.escape_ascii());
+            }
         }
     }
 

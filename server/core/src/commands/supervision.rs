@@ -34,9 +34,7 @@ const HOLDS_UP_REPLICATION: Stop =
     Stop("ERR the command was stopped, because it held up replication");
 
 impl CommandEntry {
-    /// Whether all that it changes is in its commit. Others always run to their end.
-    #[inline]
-    pub(super) fn is_stoppable(&self) -> bool {
+    pub(super) fn changes_only_in_its_commit(&self) -> bool {
         let uses_data = self.flags.contains(Flags::READONLY)
             || self.flags.contains(Flags::WRITE) && self.has_keys()
             || self.runs_commands();

@@ -169,6 +169,12 @@ impl WriteSlot {
         WriteLoan { slot: self, write: Some(self.write.take().unwrap_or_default()), ending: None }
     }
 
+    /// All of them, so that they take part before the first one commits.
+    #[cold]
+    fn wake_waiters(&self) {
+        self.waiters.borrow_mut().drain(..).for_each(Waker::wake);
+    }
+
     #[inline]
     fn wait_until(&self, is_over: impl Fn() -> bool) -> impl Future<Output = ()> {
         poll_fn(move |cx| {
@@ -231,8 +237,9 @@ impl Drop for WriteLoan<'_> {
         slot.is_busy.set(self.write().is_open());
         slot.write.set(self.write.take());
         slot.is_lent.set(false);
-        // All of them, so that they take part before the first one commits.
-        slot.waiters.borrow_mut().drain(..).for_each(Waker::wake);
+        if !slot.waiters.borrow().is_empty() {
+            slot.wake_waiters();
+        }
     }
 }
 
