@@ -9,6 +9,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_module::work::Reservation;
 use ferrokit_redis::transfer::{Export, Import, Unread};
 use ferrokit_redis::{Refusal, Store, Tally};
 use ferrokit_server_core::commands::Services;
@@ -121,7 +122,8 @@ pub(super) async fn depart(
     let copies = view.shard().map_or(1, |shard| view.map.size_of(shard));
     change(services, |record| record.copies = copies).await?;
     let mut export = Export::begin(store, selection(slots)).await.map_err(error_of)?;
-    if let Some(keys) = services.state.keys.noted(store, slots).await? {
+    if let Some(keys) = services.state.keys.noted(store, slots, &mut Reservation::default()).await?
+    {
         export.skip_sweep(keys);
     }
     export.include_tenants(store).await.map_err(error_of)?;

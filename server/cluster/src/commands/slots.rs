@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ferrokit_engine::KeyspaceId;
 use ferrokit_module::Arity::{AtLeast, Exactly};
-use ferrokit_module::work::Holding;
+use ferrokit_module::work::{self, Holding};
 use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::shown;
 use ferrokit_redis::{ClientId, Refusal, Result};
@@ -224,6 +224,8 @@ async fn visit_keys(
         Some(_) => Listing::by_sweep(slots),
         None => mode.cluster()?.keys.list(store, slots).await?,
     };
+    // Not earlier: a stop would discard the notes, and each attempt would begin with their sweep.
+    work::begin_step()?;
     while let Some(keys) = listing.next(store).await? {
         for key in keys {
             if cx.db.key_info(&key).await?.is_some() && !visit(key) {
@@ -257,15 +259,17 @@ async fn get_keys(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     let mut bytes_left = cx.services.limits.output_hard_bytes;
     let mut keys = Vec::new();
     let mut memory = Holding::default();
+    let mut held = Ok(());
     if count > 0 {
         visit_keys(cx, mode, slot, |key| {
             bytes_left = bytes_left.saturating_sub(size_of::<Key>() + key.len());
-            memory.note(Holding::bytes_of_copy(key.len()));
+            held = memory.add(Holding::bytes_of_copy(key.len()));
             keys.push(key);
-            keys.len() < count && bytes_left > 0
+            keys.len() < count && bytes_left > 0 && held.is_ok()
         })
         .await?;
     }
+    held?;
     if bytes_left == 0 {
         cx.reply.overflow();
     }

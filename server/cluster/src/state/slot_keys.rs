@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferrokit_engine::{Change, Delta, Entry, KeyspaceId, ReadOptions, Result, SweepCursor};
+use ferrokit_module::work::{Holding, Purpose, Reservation};
 use ferrokit_redis::keyspaces::partition_of;
 use ferrokit_redis::transfer::{Selection, VisibleFeed};
 use ferrokit_redis::{ClientId, Store, Tally};
@@ -57,6 +58,7 @@ pub struct Listing {
     slots: SlotSet,
     noted: Vec<Key>,
     cursor: Option<SweepCursor>,
+    _memory: Reservation,
 }
 
 /// The store's record of its slots. A store that was never a shard has none.
@@ -153,10 +155,18 @@ impl Notes {
         }
     }
 
-    fn keys_of(&self, slots: &SlotSet) -> Option<Vec<Key>> {
+    fn has_all_of(&self, slots: &SlotSet) -> bool {
+        slots.iter().all(|slot| self.place(slot).is_some())
+    }
+
+    /// `None` if some of the slots are not noted, or if there is no memory for the copy.
+    fn keys_of(&self, slots: &SlotSet, memory: &mut Reservation) -> Option<Vec<Key>> {
         let places: Vec<usize> =
             slots.iter().map(|slot| self.place(slot)).collect::<Option<_>>()?;
-        Some(places.iter().filter_map(|place| self.keys.get(place)).flatten().cloned().collect())
+        let keys = places.iter().filter_map(|place| self.keys.get(place)).flatten();
+        let bytes = keys.clone().map(|key| Holding::bytes_of_copy(key.len())).sum();
+        memory.try_cover(Purpose::Values, bytes).ok()?;
+        Some(keys.cloned().collect())
     }
 }
 
@@ -195,7 +205,12 @@ async fn sweep(
 
 impl SlotKeys {
     /// All keys that the slots have now, unless they are too many. Some may have expired.
-    pub(crate) async fn noted(&self, store: &Store, slots: &SlotSet) -> Result<Option<Vec<Key>>> {
+    pub(crate) async fn noted(
+        &self,
+        store: &Store,
+        slots: &SlotSet,
+        memory: &mut Reservation,
+    ) -> Result<Option<Vec<Key>>> {
         let Some(first) = slots.first() else { return Ok(Some(Vec::new())) };
         let mut place = self.0.lock().await;
         // An index whose work fails or is dropped has missed changes.
@@ -203,14 +218,14 @@ impl SlotKeys {
         if let Some(index) = &mut index {
             index.catch_up(store).await?;
         }
-        let mut keys = index.as_ref().and_then(|index| index.notes.keys_of(slots));
+        let is_noted = index.as_ref().is_some_and(|index| index.notes.has_all_of(slots));
         let is_new_start =
             index.as_ref().is_none_or(|it| it.notes.first != first || it.notes.len == 0);
-        if keys.is_none() && is_new_start && slots.len() <= NOTED_SLOTS_MAX {
+        if !is_noted && is_new_start && slots.len() <= NOTED_SLOTS_MAX {
             drop(index);
             index = Some(Index::build(store, first).await?);
-            keys = index.as_ref().and_then(|index| index.notes.keys_of(slots));
         }
+        let keys = index.as_ref().and_then(|index| index.notes.keys_of(slots, memory));
         *place = index.map(|index| Index { used_at: store.env().clock.monotonic(), ..index });
         Ok(keys)
     }
@@ -221,9 +236,11 @@ impl SlotKeys {
         if slots.len() > NOTED_SLOTS_MAX {
             return Ok(Listing::by_sweep(slots));
         }
-        let noted = self.noted(store, &slots).await?;
-        let cursor = noted.is_none().then(SweepCursor::start);
-        Ok(Listing { slots, noted: noted.unwrap_or_default(), cursor })
+        let mut memory = Reservation::default();
+        Ok(match self.noted(store, &slots, &mut memory).await? {
+            Some(noted) => Listing { slots, noted, cursor: None, _memory: memory },
+            None => Listing::by_sweep(slots),
+        })
     }
 
     /// Lets the feed move on, and drops notes that nobody uses. Call it several times a second.
@@ -241,7 +258,8 @@ impl SlotKeys {
 impl Listing {
     /// By a sweep alone, which ends as soon as its caller has seen enough.
     pub fn by_sweep(slots: SlotSet) -> Self {
-        Self { slots, noted: Vec::new(), cursor: Some(SweepCursor::start()) }
+        let cursor = Some(SweepCursor::start());
+        Self { slots, noted: Vec::new(), cursor, _memory: Reservation::default() }
     }
 
     /// Notes keep a key beyond its expiry, and a sweep does not. Ask before the first keys.
@@ -299,7 +317,8 @@ mod tests {
         let store = Store::new(ferrokit_engines::open(&host, "memory:").unwrap(), &host.env);
         for (count, gives_way) in [(SWEPT_AT_ONCE, false), (2 * SWEPT_AT_ONCE, true)] {
             let noted = vec![Key::default(); count];
-            let mut listing = Listing { slots: SlotSet::default(), noted, cursor: None };
+            let mut listing =
+                Listing { noted, cursor: None, ..Listing::by_sweep(SlotSet::default()) };
             let polled = pin!(listing.next(&store)).poll(&mut Context::from_waker(Waker::noop()));
             assert_eq!(polled.is_pending(), gives_way, "{count} keys");
         }
@@ -313,10 +332,11 @@ mod tests {
         assert!((1000..2400).contains(&notes.len), "{}", notes.len);
 
         let near = SlotSet::from_bounds(&[16_000, 16_383, 0, 400]);
-        let mut noted = notes.keys_of(&near).unwrap();
+        let memory = &mut Reservation::default();
+        let mut noted = notes.keys_of(&near, memory).unwrap();
         noted.sort();
         let wanted = keys.iter().map(String::as_bytes).filter(|key| near.contains(slot_of(key)));
         assert!(noted.iter().map(|key| &**key).eq(wanted));
-        assert_eq!(notes.keys_of(&SlotSet::from_bounds(&[8000, 8000])), None);
+        assert_eq!(notes.keys_of(&SlotSet::from_bounds(&[8000, 8000]), memory), None);
     }
 }
