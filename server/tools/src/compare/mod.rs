@@ -35,8 +35,8 @@ pub(crate) const TOOL: Tool = Tool {
     summary: "Names the keys in which two running servers differ",
     details: "\
 An ADDRESS is HOST:PORT, or redis://[[USER]:PASSWORD@]HOST[:PORT]. Each server may be Redis, Valkey or
-ferrokit-server. All databases and the libraries of functions are compared, and the names of tenants,
-feeds, pipelines and indexes.
+ferrokit-server. All databases and the libraries of functions are compared, and so are the names of
+tenants, and the definitions of feeds, pipelines and indexes.
 REDISCLI_AUTH supplies a password that a server demands and its ADDRESS lacks.
 The exit code is 0 if they are equal, 1 if they differ, and 2 after a failure.
 
@@ -155,9 +155,11 @@ impl<'e> Comparison<'e> {
     }
 
     fn compare_definitions(&mut self, kind: &Kind) -> Result<()> {
-        let Listed { differing, omission } = self.pair.compare_names(kind)?;
+        let Listed { differing, omission } = self.pair.compare_definitions(kind)?;
         self.omissions.extend(omission);
-        self.settle_names(kind.name, differing, &|pair| Ok(pair.compare_names(kind)?.differing))
+        self.settle_names(kind.name, differing, &|pair| {
+            Ok(pair.compare_definitions(kind)?.differing)
+        })
     }
 
     /// Reports those that differ in every later look too.

@@ -156,7 +156,7 @@ impl Peer {
         }
     }
 
-    fn ask_any(&mut self, words: &[&[u8]]) -> Result<Value> {
+    pub(super) fn ask_any(&mut self, words: &[&[u8]]) -> Result<Value> {
         self.connection.ask(words).map(without_statuses).map_err(|error| self.broken(error))
     }
 

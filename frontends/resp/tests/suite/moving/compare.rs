@@ -219,3 +219,25 @@ fn what_a_server_has_beside_its_keys_is_compared_by_name() {
     let told = String::from_utf8_lossy(&told);
     assert!(told.contains("not compared: the keys of the tenant \"shop\""), "{told}");
 }
+
+#[test]
+fn definitions_of_one_name_are_compared() {
+    let servers = [(); 2].map(|()| TestServer::on("hybridlog:"));
+    let [first, second] = servers.each_ref().map(|it| it.server.port());
+    for (server, own) in servers.iter().zip(["a", "b"]) {
+        let mut definitions = vec![
+            "CDC.CREATE alike PREFIX k".to_owned(),
+            format!("CDC.CREATE f PREFIX k{own}"),
+            format!("PIPELINE.CREATE p FROM f TO STREAM {own} PAUSED"),
+        ];
+        definitions
+            .extend(cfg!(feature = "search").then(|| format!("FT.CREATE i SCHEMA {own} TAG")));
+        run_all(&mut server.client(), definitions);
+    }
+    let text = printed(&comparison(first, second, &["--pause", "1"]), 1);
+    assert!(text.contains("feed \"f\": the field 'prefixes' differs"), "{text}");
+    assert!(text.contains("pipeline \"p\": the field 'stream' differs"), "{text}");
+    let names_index = text.contains("index \"i\": the field 'attributes' differs");
+    assert_eq!(names_index, cfg!(feature = "search"), "{text}");
+    assert!(!text.contains("alike"), "{text}");
+}
