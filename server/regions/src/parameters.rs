@@ -36,7 +36,7 @@ ferrokit_server_core::parameters! {
     "region-log-size" Change::Applied(Subsystem::Feature), log_size: Memory = Memory::new(256 << 20, 0, 1 << 50);
     /// Whether `maxmemory-policy` may evict shared keys, which removes them in all regions; auto: if all keys are shared.
     "region-eviction" Change::Applied(Subsystem::Feature), eviction: Choice<SharedEviction> = Choice::new(0);
-    /// Milliseconds for which a change keeps its metadata, at least.
+    /// Milliseconds for which a change keeps its metadata, unless that is short of room.
     "region-settle-time" Change::Applied(Subsystem::Feature), settle_time: Number = Number::new(30_000, 1, INT);
     /// Milliseconds by which the time of writes follows a region whose clock is ahead, at most.
     "region-max-clock-skew" Change::Applied(Subsystem::Feature), max_clock_skew: Number = Number::new(5000, 0, INT);

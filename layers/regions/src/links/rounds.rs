@@ -15,6 +15,8 @@ use crate::state::Round;
 const SETTLING_EPOCHS: u64 = 4;
 const ROUNDS_PER_SETTLE_TIME: u32 = 64;
 const ROUND_TIME_MIN: Duration = Duration::from_millis(1);
+/// The metadata then settles in a second, before it fills its budget and writes are refused.
+const URGENT_ROUND_TIME: Duration = Duration::from_millis(15);
 /// Neither writes nor changes of the slots wake this job.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -26,8 +28,7 @@ impl Primary {
             self.refresh_slots();
             self.secure_mark().await?;
             self.state().want(Epoch(self.local.last_unsettled().0 + SETTLING_EPOCHS));
-            let round_time = self.state().tuning.settle_time / ROUNDS_PER_SETTLE_TIME;
-            let rest = round_time.max(ROUND_TIME_MIN).saturating_sub(self.now() - entered);
+            let rest = self.round_time().saturating_sub(self.now() - entered);
             if !self.state().can_advance() {
                 timeout(POLL_INTERVAL, changed).await.ok();
             } else if rest.is_zero() {
@@ -37,6 +38,16 @@ impl Primary {
                 timeout(rest.min(POLL_INTERVAL), changed).await.ok();
             }
         }
+    }
+
+    /// The least time that the present round takes.
+    fn round_time(&self) -> Duration {
+        let state = self.state();
+        let usual = state.tuning.settle_time / ROUNDS_PER_SETTLE_TIME;
+        // A peer that has gone ahead may be short of room, and cannot settle without this store.
+        let is_urgent = self.keys.budget.is_half_used() || state.is_behind();
+        let time = if is_urgent { usual.min(URGENT_ROUND_TIME) } else { usual };
+        time.max(ROUND_TIME_MIN)
     }
 
     async fn advance(&self) -> Result<()> {
@@ -86,10 +97,13 @@ impl State {
         self.mark.is_some_and(|(round, _)| round == self.record.round)
     }
 
+    fn is_behind(&self) -> bool {
+        self.sessions.iter().any(|session| mark_of(session) > Some(self.record.round))
+    }
+
     fn can_advance(&self) -> bool {
         let record = &self.record;
-        let is_behind = self.sessions.iter().any(|session| mark_of(session) > Some(record.round));
-        if !self.is_live() || record.round.epoch() >= self.wanted && !is_behind {
+        if !self.is_live() || record.round.epoch() >= self.wanted && !self.is_behind() {
             return false;
         }
         if !record.has_peers() {

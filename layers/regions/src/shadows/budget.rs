@@ -49,6 +49,10 @@ impl Budget {
     pub fn is_exceeded(&self) -> bool {
         self.bytes() > self.bytes_max.load(Relaxed)
     }
+
+    pub(crate) fn is_half_used(&self) -> bool {
+        self.bytes() > self.bytes_max.load(Relaxed) / 2
+    }
 }
 
 /// Keeps the size of a budget current, and tells the store that so much of it is no data.

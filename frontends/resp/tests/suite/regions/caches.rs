@@ -22,6 +22,17 @@ fn an_eviction_reaches_the_other_region() {
 }
 
 #[test]
+fn metadata_that_is_short_of_room_settles_early_also_beside_a_larger_region() {
+    let (_servers, [mut eu, _us]) = pair(&[("region-settle-time", "3600000")]);
+    let pairs = Vec::from_iter((0..700).map(|number| format!("key:{number} v")));
+    run(&mut eu, &format!("MSET {} -> OK", pairs.join(" ")));
+    let bytes = |client: &mut _| info_field(client, "region_shadow_bytes").parse::<u64>().unwrap();
+    until("the metadata is measured", || bytes(&mut eu) > 700 * 40);
+    run(&mut eu, "CONFIG SET maxmemory 1kb -> OK");
+    until("it has settled", || bytes(&mut eu) < 700 * 10);
+}
+
+#[test]
 fn shared_keys_stay_on_request_and_beside_local_ones() {
     for parameter in [("region-eviction", "no"), ("region-prefixes", "key:")] {
         let (_servers, [mut eu, _]) = pair(&[parameter]);
