@@ -14,7 +14,7 @@ use ferrokit_server_core::commands::tenancy::Scope;
 use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::configuration::settings::change::Subsystem;
 use ferrokit_server_core::configuration::settings::value::Problem;
-use ferrokit_server_federation::prefixes::Prefixes;
+use ferrokit_server_federation::prefixes::{Home, Prefixes};
 use ferrokit_server_replication::state::Replication;
 use ferrokit_server_replication::state::hooks::RegionHooks;
 use ferrokit_server_replication::state::role::Renewal;
@@ -36,6 +36,7 @@ pub fn install(
     let homes = prefixes.take_homes_from(assembly, options::homes);
     homes.map_err(|why| Error::invalid(options::OPERATION, why))?;
     let regions = Arc::new(Regions::new(Arc::clone(replication), gate));
+    prefixes.ask_about_home(Arc::downgrade(&regions) as _);
     commands::declare(assembly.commands(Some(Scope::Server)), &regions);
     replication.hooks.region.get_or_init(|| Arc::downgrade(&regions) as _);
     assembly.features.push(Arc::clone(&regions) as _);
@@ -88,8 +89,7 @@ impl Feature for Regions {
     }
 
     fn unreadiness(&self) -> Option<&'static str> {
-        let is_copying = self.open.load_full()?.region.status().is_copying;
-        is_copying.then_some("the region is copying the data of the others")
+        self.is_copying().then_some("the region is copying the data of the others")
     }
 
     fn reconfigure(&self, services: &Services, subsystem: Subsystem) -> Result<(), Problem> {
@@ -118,6 +118,16 @@ impl Feature for Regions {
 
     fn trouble(&self) -> Option<String> {
         self.failure().map(|why| format!("the region is not open: {why}"))
+    }
+}
+
+impl Home for Regions {
+    fn is_copying(&self) -> bool {
+        self.open.load().as_ref().is_some_and(|open| open.region.is_copying())
+    }
+
+    fn is_alone(&self) -> bool {
+        self.open.load().as_ref().is_some_and(|open| !open.region.has_peers())
     }
 }
 

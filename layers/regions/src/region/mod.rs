@@ -112,6 +112,16 @@ impl Region {
         self.primary.status()
     }
 
+    /// [`Status::is_copying`], at less cost.
+    pub fn is_copying(&self) -> bool {
+        self.primary.record().stale.is_some()
+    }
+
+    /// Whether it knows of other regions, linked or not.
+    pub fn has_peers(&self) -> bool {
+        self.primary.record().has_peers()
+    }
+
     /// The estimated size of the metadata of changes that have not settled. It is a backlog of the store.
     pub fn shadow_bytes(&self) -> u64 {
         self.primary.keys.budget.bytes()

@@ -131,7 +131,8 @@ fn check_wait(own: &SessionRules, entry: &CommandEntry) -> Outcome {
         || lock(&own.state).forwarder.as_ref().is_some_and(|it| it.has_written_upstream);
     if matches!(entry.name, "wait" | "waitaof" | "region|wait") && has_written() {
         return Err(Refusal::text(
-            "ERR this connection has written to an upstream, which WAIT and WAITAOF do not cover",
+            "ERR this connection has written to an upstream, which WAIT, WAITAOF and REGION WAIT do \
+             not cover",
         ));
     }
     Ok(())
@@ -186,7 +187,10 @@ fn try_forward_queue(cx: &mut Context<'_>, own: &SessionRules) -> Result<bool> {
     Ok(true)
 }
 
-fn requests<'q>(services: &'q Services, queue: &'q Queue) -> impl Iterator<Item = Request<'q>> {
+pub(super) fn requests<'q>(
+    services: &'q Services,
+    queue: &'q Queue,
+) -> impl Iterator<Item = Request<'q>> {
     queue.requests.iter().map(|(number, request)| Request {
         entry: services.registry.by_number(*number),
         args: request.as_command(),

@@ -6,10 +6,12 @@
 //! | `placement` | which server a request belongs to |
 //! | `searching` | scans and queries, which find their keys by themselves |
 //! | [`federating`] | makes an errand of a request for an upstream |
+//! | `home` | refuses what other servers forward to a home that lacks its data |
 //! | `relaying` | waits for the replies of the upstream |
 //! | `limits`, `limited` | the longest lifetime and the largest value |
 
 pub(crate) mod federating;
+mod home;
 mod limited;
 mod limits;
 mod placement;
@@ -33,6 +35,7 @@ use ferrokit_server_core::system::lock;
 use crate::upstream::errand::Errand;
 use crate::upstream::{Forwarder, Progress, Upstream};
 
+pub use self::home::Home;
 pub use self::limited::Limited;
 pub use self::rules::{Homes, Prefixes, Rules};
 
@@ -82,6 +85,7 @@ impl seams::Rules for SessionRules {
 
     fn acts_on(&self, entry: &CommandEntry, args: Command<'_>) -> bool {
         keys(entry, args).any(|key| self.rules.upstream_of(key).is_some())
+            || home::uses_own_key(&self.rules, entry, args)
             || limits::may_apply(&self.rules, entry, args)
     }
 
@@ -93,6 +97,7 @@ impl seams::Rules for SessionRules {
             if federating::try_forward(cx, &self)? {
                 return Ok(());
             }
+            home::check(cx, &self)?;
             if limits::may_apply(&self.rules, cx.entry, cx.args) {
                 return Box::pin(limits::run(cx, &self.rules, handler)).await;
             }

@@ -1,13 +1,14 @@
 //! [`Prefixes`]: the [`Rules`] of each tenant, from `federation-routes` and `key-policies`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use ferrokit_server_core::commands::Services;
 use ferrokit_server_core::commands::seams::{Assembly, RulesVersion};
 use ferrokit_server_core::configuration::settings::Settings;
 
+use super::home::Home;
 use crate::parameters::FederationSettings;
 use crate::parameters::policies::Policy;
 use crate::parameters::prefixes::{DEFAULT_TENANT, PrefixMap};
@@ -49,6 +50,11 @@ impl Rules {
         self.route_of(key).or_else(|| self.homes.longest(key)?.as_ref())
     }
 
+    /// Whether other servers forward the commands on the key to this one.
+    pub(super) fn is_home_of(&self, key: &[u8]) -> bool {
+        self.homes.longest(key).is_some_and(Option::is_none)
+    }
+
     /// `None` if this server has the key.
     pub(super) fn route_of(&self, key: &[u8]) -> Option<&Arc<Upstream>> {
         self.routes.longest(key)?.as_ref()
@@ -81,11 +87,17 @@ pub struct Prefixes {
     table: ArcSwap<Table>,
     version: Arc<RulesVersion>,
     find_homes: OnceLock<FindHomes>,
+    home: OnceLock<Weak<dyn Home>>,
 }
 
 impl Prefixes {
     pub fn new(version: Arc<RulesVersion>) -> Self {
-        Self { table: ArcSwap::default(), version, find_homes: OnceLock::new() }
+        Self {
+            table: ArcSwap::default(),
+            version,
+            find_homes: OnceLock::new(),
+            home: OnceLock::new(),
+        }
     }
 
     /// Lets another feature forward commands by its own parameters, which must be applied to
@@ -96,6 +108,15 @@ impl Prefixes {
     pub fn take_homes_from(&self, assembly: &Assembly, find: FindHomes) -> Result<(), String> {
         self.find_homes.get_or_init(|| find);
         self.configure(&assembly.settings, assembly.workers)
+    }
+
+    /// Names the feature that knows whether this server can be the home of its prefixes.
+    pub fn ask_about_home(&self, home: Weak<dyn Home>) {
+        self.home.get_or_init(|| home);
+    }
+
+    pub(super) fn home(&self) -> Option<Arc<dyn Home>> {
+        self.home.get()?.upgrade()
     }
 
     /// Those of a tenant. They may be empty.
@@ -202,7 +223,7 @@ fn add_homes(
     by_tenant: &mut BTreeMap<String, Rules>,
 ) -> Result<(), String> {
     // Rules take the requests off the fast path.
-    if homes.iter().all(|(_, name)| name.is_none()) {
+    if homes.is_empty() {
         return Ok(());
     }
     let rules = by_tenant.entry(DEFAULT_TENANT.to_owned()).or_default();

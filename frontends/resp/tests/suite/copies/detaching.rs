@@ -160,6 +160,21 @@ fn a_backup_of_a_region_reaches_no_other_until_it_is_attached() {
 }
 
 #[test]
+fn a_backup_of_a_home_serves_only_its_own_clients() {
+    let home = "--region eu --region-homes lock:=eu";
+    let eu = Site::new(home);
+    let us = Site::new("--region us");
+    assert_eq!(regions::add(&mut eu.client(), us.port(), "").text(), "OK");
+    await_exchange(&mut eu.client(), &mut us.client());
+    let copy = Site::restored(&eu.save(), home);
+    order(&mut eu.client(), "SET lock:a alice NX");
+    let upstream = format!("federation-upstreams eu=redis://127.0.0.1:{}", copy.port());
+    order(&mut us.client(), &format!("CONFIG SET {upstream} region-homes lock:=eu"));
+    run(&mut us.client(), "SET lock:a bob NX -> DETACHED...\nGET lock:a -> DETACHED...");
+    run(&mut copy.client(), "SET lock:a test NX -> OK");
+}
+
+#[test]
 fn a_copy_with_the_identity_of_its_original_is_detached_once_a_region_names_that() {
     let mut eu = Site::new("--region eu");
     let us = Site::new("--region us");

@@ -1,8 +1,8 @@
 //! The commands on a prefix with a home run in that region.
 
-use super::{await_exchange, pair};
+use super::{add, await_exchange, pair, region};
 use crate::federation::{configure, run};
-use crate::support::{info_field, until};
+use crate::support::{Value, info_field, until};
 
 #[test]
 fn a_lock_and_a_counter_are_exclusive_and_survive_their_home() {
@@ -28,6 +28,32 @@ fn a_lock_and_a_counter_are_exclusive_and_survive_their_home() {
     run(&mut us, "GET jobs:id -> UPSTREAM...");
     assert_eq!(configure(&mut us, "region-homes", "jobs:=us"), "OK");
     run(&mut us, "INCR jobs:id -> 3");
+}
+
+#[test]
+fn a_home_on_an_empty_store_serves_other_regions_only_once_it_has_their_data() {
+    let home = region("eu", &[("region-homes", "jobs:=eu")]);
+    let other = region("us", &[]);
+    let [mut eu, mut us] = [home.client(), other.client()];
+    let pairs = Vec::from_iter((0..5000).map(|number| format!("key:{number} v")));
+    run(&mut us, &format!("MSET {} jobs:id 7 -> OK", pairs.join(" ")));
+    let upstream = format!("eu=redis://127.0.0.1:{}", home.server.port());
+    assert_eq!(configure(&mut us, "federation-upstreams", &upstream), "OK");
+    assert_eq!(configure(&mut us, "region-homes", "jobs:=eu"), "OK");
+    until("the home is open", || info_field(&mut eu, "region_state") == "live");
+    run(&mut eu, "GET jobs:id -> null");
+    run(&mut us, "INCR jobs:id -> TRYAGAIN...");
+    run(&mut us, "MULTI -> OK\nINCR jobs:id -> QUEUED\nEXEC -> TRYAGAIN...");
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(add(&mut eu, other.server.port(), "").text(), "OK"));
+        until("the home serves", || match us.ask("GET jobs:id") {
+            Value::Error(text) if text.starts_with("TRYAGAIN") => false,
+            id => {
+                assert_eq!(id, Value::Text("7".into()));
+                true
+            }
+        });
+    });
 }
 
 #[test]
