@@ -1,10 +1,12 @@
 //! [`Kind`]: what a server has beside its keys and libraries.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
 
 use ferrokit_engine::Result;
 
 use super::pair::{Difference, Pair};
+use super::peer::Value;
 
 pub(super) struct Kind {
     pub(super) name: &'static str,
@@ -37,7 +39,10 @@ pub(super) const INDEX: Kind = Kind {
     name: "index",
     listing: &[b"FT._LIST"],
     has_keys: false,
-    description: Some((b"FT.INFO", &["index_definition", "attributes", "index_options"])),
+    description: Some((
+        b"FT.INFO",
+        &["index_definition", "attributes", "index_options", "stopwords_list"],
+    )),
 };
 
 /// The outcome of one look.
@@ -95,7 +100,7 @@ impl Pair<'_> {
                 continue;
             }
             let difference = fields.iter().find_map(|field| {
-                let values = replies.each_ref().map(|reply| reply.field(field));
+                let values = replies.each_ref().map(|reply| in_any_order(reply.field(field)));
                 Difference::between(&format!("the field '{field}' differs"), values)
             });
             listed.differing.extend(difference.map(|it| (name.clone(), it)));
@@ -107,6 +112,14 @@ impl Pair<'_> {
         }
         Ok(())
     }
+}
+
+/// The order of prefixes, attributes and stop words has no effect on the data.
+fn in_any_order(value: &Value) -> Vec<String> {
+    let items = if let Value::Array(items) = value { items } else { slice::from_ref(value) };
+    let mut items = Vec::from_iter(items.iter().map(|item| format!("{item:?}")));
+    items.sort_unstable();
+    items
 }
 
 /// The first name, and how many follow.

@@ -224,9 +224,9 @@ fn what_a_server_has_beside_its_keys_is_compared_by_name() {
 fn definitions_of_one_name_are_compared() {
     let servers = [(); 2].map(|()| TestServer::on("hybridlog:"));
     let [first, second] = servers.each_ref().map(|it| it.server.port());
-    for (server, own) in servers.iter().zip(["a", "b"]) {
+    for (server, [own, other]) in servers.iter().zip([["a", "b"], ["b", "a"]]) {
         let mut definitions = vec![
-            "CDC.CREATE alike PREFIX k".to_owned(),
+            format!("CDC.CREATE alike PREFIX x{own} PREFIX x{other}"),
             format!("CDC.CREATE f PREFIX k{own}"),
             format!("PIPELINE.CREATE p FROM f TO STREAM {own} PAUSED"),
         ];
