@@ -22,7 +22,7 @@ pub struct Tuning {
     pub compresses: bool,
     /// Beyond this size, the log loses commits that other regions still lack.
     pub log_bytes_max: u64,
-    /// The least time for which a change keeps its stamp. A round lasts at least 1/64 of it.
+    /// How long a change keeps its stamp while no region is short of room. A round lasts 1/64 of it.
     pub settle_time: Duration,
     /// How far the hybrid clock follows a region whose clock is ahead.
     pub max_clock_skew: Duration,

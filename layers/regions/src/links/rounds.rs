@@ -15,7 +15,9 @@ use crate::state::Round;
 const SETTLING_EPOCHS: u64 = 4;
 const ROUNDS_PER_SETTLE_TIME: u32 = 64;
 const ROUND_TIME_MIN: Duration = Duration::from_millis(1);
-/// The metadata then settles in a second, before it fills its budget and writes are refused.
+/// The shadows then settle in seconds, before they fill their budget and writes are refused.
+const QUICK_ROUND_TIME: Duration = Duration::from_millis(100);
+/// Only a last resort, because each round syncs the log in every region.
 const URGENT_ROUND_TIME: Duration = Duration::from_millis(15);
 /// Neither writes nor changes of the slots wake this job.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -42,12 +44,19 @@ impl Primary {
 
     /// The least time that the present round takes.
     fn round_time(&self) -> Duration {
-        let state = self.state();
-        let usual = state.tuning.settle_time / ROUNDS_PER_SETTLE_TIME;
-        // A peer that has gone ahead may be short of room, and cannot settle without this store.
-        let is_urgent = self.keys.budget.is_half_used() || state.is_behind();
-        let time = if is_urgent { usual.min(URGENT_ROUND_TIME) } else { usual };
-        time.max(ROUND_TIME_MIN)
+        let usual = (self.state().tuning.settle_time / ROUNDS_PER_SETTLE_TIME).max(ROUND_TIME_MIN);
+        let budget = &self.keys.budget;
+        if self.site.is_moving_slots() {
+            // The target must still be within a few rounds of the source when the slots switch.
+            usual
+        } else if budget.exceeds_quarters(3) || self.state().is_behind() {
+            // A peer that has gone ahead may be short of room, and cannot settle without this store.
+            usual.min(URGENT_ROUND_TIME)
+        } else if budget.exceeds_quarters(2) {
+            usual.min(QUICK_ROUND_TIME)
+        } else {
+            usual
+        }
     }
 
     async fn advance(&self) -> Result<()> {

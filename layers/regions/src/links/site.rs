@@ -64,6 +64,11 @@ pub trait Site: Send + Sync {
     /// Returns the slots whose keys this server writes now. It is asked for each batch.
     fn slots(&self) -> Slots;
 
+    /// Returns whether any slots of the region are on their way to another shard.
+    fn is_moving_slots(&self) -> bool {
+        false
+    }
+
     /// Returns the slot of a key, also on a server without a cluster.
     fn slot_of(&self, key: &[u8]) -> u16;
 

@@ -50,8 +50,9 @@ impl Budget {
         self.bytes() > self.bytes_max.load(Relaxed)
     }
 
-    pub(crate) fn is_half_used(&self) -> bool {
-        self.bytes() > self.bytes_max.load(Relaxed) / 2
+    /// Whether the shadows take more than so many quarters of their limit.
+    pub(crate) fn exceeds_quarters(&self, quarters: u64) -> bool {
+        self.bytes() > self.bytes_max.load(Relaxed) / 4 * quarters
     }
 }
 

@@ -119,6 +119,10 @@ impl Site for OwnSite {
         led.map(|shard| Slots::from_ranges(&shard.slots().ranges())).unwrap_or_default()
     }
 
+    fn is_moving_slots(&self) -> bool {
+        self.0.state.gate.as_ref().is_some_and(|gate| !gate.view().map.moves.is_empty())
+    }
+
     fn slot_of(&self, key: &[u8]) -> u16 {
         ferrokit_slots::slot_of(key)
     }
