@@ -89,7 +89,8 @@ impl Feature for Regions {
     }
 
     fn unreadiness(&self) -> Option<&'static str> {
-        self.is_copying().then_some("the region is copying the data of the others")
+        let is_copying = self.open.load_full()?.region.status().is_copying;
+        is_copying.then_some("the region is copying the data of the others")
     }
 
     fn reconfigure(&self, services: &Services, subsystem: Subsystem) -> Result<(), Problem> {
@@ -122,12 +123,12 @@ impl Feature for Regions {
 }
 
 impl Home for Regions {
-    fn is_copying(&self) -> bool {
-        self.open.load().as_ref().is_some_and(|open| open.region.is_copying())
+    fn is_catching_up(&self) -> bool {
+        self.open.load().as_ref().is_some_and(|open| open.region.is_catching_up())
     }
 
-    fn is_alone(&self) -> bool {
-        self.open.load().as_ref().is_some_and(|open| !open.region.has_peers())
+    fn is_outsider(&self) -> bool {
+        self.open.load().as_ref().is_some_and(|open| !open.region.is_member())
     }
 }
 

@@ -112,14 +112,16 @@ impl Region {
         self.primary.status()
     }
 
-    /// [`Status::is_copying`], at less cost.
-    pub fn is_copying(&self) -> bool {
-        self.primary.record().stale.is_some()
+    /// Whether it copies keys of which it may have missed changes. A copy for a wider scope does not
+    /// count.
+    pub fn is_catching_up(&self) -> bool {
+        self.primary.record().is_catching_up()
     }
 
-    /// Whether it knows of other regions, linked or not.
-    pub fn has_peers(&self) -> bool {
-        self.primary.record().has_peers()
+    /// Whether it has joined other regions, and none of them has removed it.
+    pub fn is_member(&self) -> bool {
+        let record = self.primary.record();
+        record.mesh.id != 0 && !record.is_removed()
     }
 
     /// The estimated size of the metadata of changes that have not settled. It is a backlog of the store.

@@ -157,6 +157,13 @@ impl Record {
         self.data_round() == Round::default()
     }
 
+    /// Returns whether the store copies for another reason than a wider scope. One that was removed
+    /// has no source.
+    pub(crate) fn is_catching_up(&self) -> bool {
+        let is_widened = |before: &Scope| !before.is_empty() && !before.covers(&self.scope);
+        self.stale.as_ref().is_some_and(|it| !is_widened(&it.shared_before)) && !self.is_removed()
+    }
+
     /// Returns whether the store advances without marks.
     pub(crate) fn is_alone(&self) -> bool {
         !self.has_peers() && !self.is_removed()
@@ -282,5 +289,22 @@ impl Record {
         self.round = self.mesh.founded;
         self.mesh.entered = self.mesh.entered.union(slots);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_for_a_wider_scope_is_no_catching_up() {
+        let mut record = Record { scope: Scope::new(&[], &[b"a".into()]), ..Record::default() };
+        assert!(!record.is_catching_up());
+        record.outdate();
+        assert!(record.is_catching_up());
+        record.scope = Scope::all();
+        assert!(!record.is_catching_up());
+        record.stale = Some(Stale::default());
+        assert!(record.is_catching_up());
     }
 }

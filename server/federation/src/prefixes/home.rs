@@ -4,7 +4,7 @@
 use ferrokit_module::Outcome;
 use ferrokit_protocol::Command;
 use ferrokit_redis::Refusal;
-use ferrokit_server_core::commands::context::Context;
+use ferrokit_server_core::commands::context::{Context, Origin};
 use ferrokit_server_core::commands::entry::{CommandEntry, Treatment};
 use ferrokit_server_core::network::hops::Hops;
 
@@ -13,27 +13,27 @@ use super::{Rules, SessionRules, keys};
 
 const COPYING: Refusal =
     Refusal::text("TRYAGAIN the home of this key is still copying the data of the other regions");
-const ALONE: Refusal = Refusal::text(
-    "TRYAGAIN the home of this key knows no other region, and may have lost its data",
+const OUTSIDER: Refusal = Refusal::text(
+    "TRYAGAIN the home of this key is linked with no other region, and may lack data: see REGION ADD",
 );
 
 /// What this server knows of its data, as the home of some prefixes.
 pub trait Home: Send + Sync {
     /// Whether it is being brought up to date.
-    fn is_copying(&self) -> bool;
+    fn is_catching_up(&self) -> bool;
 
-    /// Whether it knows of no server that could forward to it, as after a start on an empty store.
-    fn is_alone(&self) -> bool;
+    /// Whether the other regions have removed it, or it has never joined them, as on an empty store.
+    fn is_outsider(&self) -> bool;
 }
 
 pub(super) fn uses_own_key(rules: &Rules, entry: &CommandEntry, args: Command<'_>) -> bool {
     !rules.homes.is_empty() && keys(entry, args).any(|key| rules.is_home_of(key))
 }
 
-/// A transaction is refused as a whole, before its first command.
+/// EXEC is refused as a whole. A script may use keys that it has not declared.
 pub(super) fn check(cx: &mut Context<'_>, own: &SessionRules) -> Outcome {
     let Context { services, entry, args, .. } = *cx;
-    if cx.origin.is_in_transaction() {
+    if matches!(cx.origin, Origin::Exec) {
         return Ok(());
     }
     let queue = cx.session.queue().filter(|_| entry.treatment.contains(Treatment::RUNS_QUEUE));
@@ -53,8 +53,8 @@ fn check_data(cx: &Context<'_>, own: &SessionRules) -> Outcome {
     if let Some(Err(detached)) = cx.services.replica_set.as_ref().map(|it| it.check_attached()) {
         return if is_forwarded() { Err(detached) } else { Ok(()) };
     }
-    if home.is_copying() {
+    if home.is_catching_up() {
         return Err(COPYING);
     }
-    if home.is_alone() && is_forwarded() { Err(ALONE) } else { Ok(()) }
+    if home.is_outsider() && is_forwarded() { Err(OUTSIDER) } else { Ok(()) }
 }

@@ -44,6 +44,8 @@ fn a_home_on_an_empty_store_serves_other_regions_only_once_it_has_their_data() {
     run(&mut eu, "GET jobs:id -> null");
     run(&mut us, "INCR jobs:id -> TRYAGAIN...");
     run(&mut us, "MULTI -> OK\nINCR jobs:id -> QUEUED\nEXEC -> TRYAGAIN...");
+    run(&mut eu, "CLIENT SETNAME ferrokit-hop-1 -> OK");
+    run(&mut eu, "EVAL return(redis.call('INCR','jobs:id')) 0 -> TRYAGAIN...");
     std::thread::scope(|scope| {
         scope.spawn(|| assert_eq!(add(&mut eu, other.server.port(), "").text(), "OK"));
         until("the home serves", || match us.ask("GET jobs:id") {
@@ -54,6 +56,8 @@ fn a_home_on_an_empty_store_serves_other_regions_only_once_it_has_their_data() {
             }
         });
     });
+    await_exchange(&mut eu, &mut us);
+    run(&mut eu, "REGION REMOVE us -> OK\nINCR jobs:id -> 8");
 }
 
 #[test]
