@@ -5,7 +5,7 @@
 //! a failover does not end it.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ferrokit_engine::Durability;
 use ferrokit_module::Outcome;
@@ -50,6 +50,8 @@ pub(super) struct Attachment {
     is_detached: AtomicBool,
     /// Whether this process has taken over from a primary that it had followed.
     is_promoted: AtomicBool,
+    /// The identity that the directory had before this start.
+    former_directory: AtomicU64,
     /// The server that has gone on leading when this one left it.
     original: Mutex<Option<Primary>>,
 }
@@ -167,6 +169,10 @@ impl Replication {
         self.set_detached(false);
     }
 
+    pub(super) fn note_former_directory(&self, identity: u64) {
+        self.attachment.former_directory.store(identity, Ordering::SeqCst);
+    }
+
     /// Records that the data belong in this directory.
     pub(crate) async fn claim_directory(&self, store: &Store) -> ferrokit_engine::Result<()> {
         let own = self.own_directory(store);
@@ -178,7 +184,9 @@ impl Replication {
 
     async fn is_copy(&self, store: &Store) -> Result<bool> {
         let last = default_if_damaged(store.last_directory().await)?;
-        let has_moved = last.is_some_and(|last| last != self.own_directory(store));
+        let own = self.own_directory(store);
+        let former = self.attachment.former_directory.load(Ordering::SeqCst);
+        let has_moved = last.is_some_and(|last| last != own && (own == 0 || last != former));
         Ok(has_moved && self.settings.replication().detect_copies.get())
     }
 

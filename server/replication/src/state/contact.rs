@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
-use ferrokit_engine::{Durability, EngineUrl, Result};
+use ferrokit_engine::{Durability, Result};
 use ferrokit_redis::Store;
-use ferrokit_server_core::configuration::settings::Settings;
 use ferrokit_server_core::system::lock;
-use ferrokit_storage::atomic_file::join;
-use ferrokit_storage::identity::IDENTITY_FILE_NAME;
-use ferrokit_storage::{Fs, OpenMode};
+use ferrokit_storage::Fs;
 
-use super::Replication;
-use super::records::{self, Contact, RedisPosition};
+use super::records::{self, Contact, DirectoryChange, RedisPosition};
+use super::{Replication, directory};
 use crate::parameters::ReplicationSettings;
 
 /// How often a connected replica renews the record.
@@ -21,19 +18,18 @@ const AGE_MS_MAX: u64 = 5 * 60 * 1000;
 /// The configuration that Redis ships states it, so it shows no intent.
 const DEFAULT_PRIORITY: i64 = 100;
 
-/// A number that a copy of the store's directory does not share, or 0.
-fn directory_identity(fs: &dyn Fs, settings: &Settings) -> u64 {
-    let Ok(url) = EngineUrl::parse(&settings.engine_url()) else { return 0 };
-    let file = fs.open(&join(url.path(), IDENTITY_FILE_NAME), OpenMode::Read);
-    file.and_then(|file| file.identity()).unwrap_or(0)
-}
-
 impl Replication {
     pub(super) async fn recover_contact(&self, store: &Store, fs: &dyn Fs) -> Result<()> {
         let mut contact = records::load_or_default::<Contact>(store).await?;
-        let directory = directory_identity(fs, &self.settings);
+        let last = records::load_or_default::<DirectoryChange>(store).await?;
+        let change = directory::renew_identity(store, fs, &self.settings.engine_url()).await?;
+        self.note_former_directory(change.from);
+        let directory = change.to;
+        // The last start may have been cut off before it has rewritten the record.
+        let is_own = [change.from, directory].contains(&contact.directory)
+            || (last.from, last.to) == (contact.directory, change.from);
         let age_ms = store.env().clock.now().0.saturating_sub(contact.heard_at_ms);
-        if contact.is_current && (contact.directory != directory || age_ms > AGE_MS_MAX) {
+        if contact.is_current && (!is_own || age_ms > AGE_MS_MAX) {
             tracing::warn!(
                 "this replica's directory is a copy, or has long been out of use: it is no \
                  candidate for a failover until it has reached its primary"

@@ -13,7 +13,7 @@
 //! | [`succession`] | decides whether the data may be replaced |
 //! | [`credentials`], [`lineage`], `reign` | how copies of the data are compared; what a primary writes for that |
 //! | [`contact`], [`repairs`] | whether a replica may take over; whether the store was repaired |
-//! | [`attachment`] | whether the store is the one copy that acts on other systems |
+//! | [`attachment`], `directory` | whether the store is the one copy that acts on other systems; how it knows its files |
 //! | [`hooks`] | what the features above this one add |
 //! | [`message`], [`framing`], `fields` | the protocol between two ferrokit servers |
 
@@ -21,6 +21,7 @@ pub(crate) mod attachment;
 pub(crate) mod command_streams;
 pub(crate) mod contact;
 pub(crate) mod credentials;
+mod directory;
 mod fields;
 pub mod framing;
 pub mod hooks;

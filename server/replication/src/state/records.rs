@@ -13,6 +13,7 @@
 //! | `lost` | once a repair has set files aside | a hash of those, without a format number |
 //! | `repaired` | from a repair until a full sync, or until the server leads | none |
 //! | `directory` | once a server has used the store | [the directory](Store::last_directory), without a format number |
+//! | `directory-change` | once a start has renewed the identity of the directory | the identities before and after |
 //! | `syncing` | during a full sync that has no old data beside it | none |
 //!
 //! Each record begins with a format number, 0.
@@ -312,6 +313,25 @@ impl Record for Contact {
                 Some(RedisPosition { offset: it.number()?, stream: Id::read(it)? })
             })?,
         })
+    }
+}
+
+/// The identity of the store's directory before and after the last start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct DirectoryChange {
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+}
+
+impl Record for DirectoryChange {
+    const KEY: &[u8] = b"directory-change";
+
+    fn write(&self, out: &mut FieldWriter) {
+        out.number(self.from).number(self.to);
+    }
+
+    fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
+        Some(Self { from: fields.number()?, to: fields.number()? })
     }
 }
 

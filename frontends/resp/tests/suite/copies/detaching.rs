@@ -35,6 +35,29 @@ fn a_backup_feeds_no_sink_until_it_is_attached_and_then_brings_it_back() {
     assert!(!copy.is_detached());
 }
 
+fn copy_files(from: &str, to: &str) {
+    let mut copy = std::process::Command::new("cp");
+    assert!(copy.args(["-a", &format!("{from}/."), to]).status().is_ok_and(|it| it.success()));
+}
+
+#[test]
+fn a_backup_that_is_copied_over_its_store_is_detached() {
+    let receiver = Receiver::start();
+    let mut site = Site::new(&with_sink(&receiver));
+    mirror(&site);
+    site.process = None;
+    let [data, backup] = ["data", "backup"].map(|it| format!("{}/{it}", site.directory.path()));
+    copy_files(&data, &backup);
+    site.restart();
+    assert!(!site.is_detached());
+    order(&mut site.client(), "SET k1 v");
+    until("the sink has the key", || mirrored(&receiver) == ["k1"]);
+    site.process = None;
+    copy_files(&backup, &data);
+    site.restart();
+    assert!(site.is_detached());
+}
+
 #[test]
 fn a_copy_is_detached_only_if_it_has_a_role_and_looks_for_that() {
     let receiver = Receiver::start();
