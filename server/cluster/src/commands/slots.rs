@@ -6,7 +6,7 @@ use std::time::Duration;
 use ferrokit_engine::KeyspaceId;
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::work::{self, Holding};
-use ferrokit_module::{Categories, Flags, Outcome};
+use ferrokit_module::{Categories, Flags, Outcome, pace};
 use ferrokit_protocol::shown;
 use ferrokit_redis::{ClientId, Refusal, Result};
 use ferrokit_server_core::commands::builtin::arguments::slot_at;
@@ -273,9 +273,13 @@ async fn get_keys(cx: &mut Context<'_>, mode: &Mode) -> Outcome {
     if bytes_left == 0 {
         cx.reply.overflow();
     }
-    keys.sort_unstable();
+    pace::sort_by(&mut keys, Key::cmp).await?;
     keys.dedup();
-    cx.reply.bulks(keys.iter());
+    cx.reply.array(keys.len());
+    for key in keys {
+        cx.reply.bulk(&key);
+        cx.services.store().pause().await;
+    }
     Ok(())
 }
 

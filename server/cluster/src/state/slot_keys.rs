@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferrokit_engine::{Change, Delta, Entry, KeyspaceId, ReadOptions, Result, SweepCursor};
+use ferrokit_module::pace::give_way;
 use ferrokit_module::work::{Holding, Purpose, Reservation};
 use ferrokit_redis::keyspaces::partition_of;
 use ferrokit_redis::transfer::{Selection, VisibleFeed};
@@ -25,6 +26,7 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
 /// For more slots than these, a sweep of their own costs less than notes.
 const NOTED_SLOTS_MAX: usize = 256;
 const SWEPT_AT_ONCE: usize = 512;
+const COPIED_AT_ONCE: usize = 4096;
 /// A sample has the first so many keys, and then one key of each step.
 const SAMPLED_FIRST: u64 = 4096;
 const SAMPLE_STEP: u64 = 16;
@@ -160,13 +162,22 @@ impl Notes {
     }
 
     /// `None` if some of the slots are not noted, or if there is no memory for the copy.
-    fn keys_of(&self, slots: &SlotSet, memory: &mut Reservation) -> Option<Vec<Key>> {
+    async fn keys_of(&self, slots: &SlotSet, memory: &mut Reservation) -> Option<Vec<Key>> {
         let places: Vec<usize> =
             slots.iter().map(|slot| self.place(slot)).collect::<Option<_>>()?;
-        let keys = places.iter().filter_map(|place| self.keys.get(place)).flatten();
-        let bytes = keys.clone().map(|key| Holding::bytes_of_copy(key.len())).sum();
-        memory.try_cover(Purpose::Values, bytes).ok()?;
-        Some(keys.cloned().collect())
+        let mut copies = Vec::new();
+        let mut bytes = 0;
+        for place in places {
+            for key in self.keys.get(&place).into_iter().flatten() {
+                bytes += Holding::bytes_of_copy(key.len());
+                memory.try_cover(Purpose::Values, bytes).ok()?;
+                copies.push(key.clone());
+                if copies.len().is_multiple_of(COPIED_AT_ONCE) {
+                    give_way().await;
+                }
+            }
+        }
+        Some(copies)
     }
 }
 
@@ -225,7 +236,10 @@ impl SlotKeys {
             drop(index);
             index = Some(Index::build(store, first).await?);
         }
-        let keys = index.as_ref().and_then(|index| index.notes.keys_of(slots, memory));
+        let keys = match &index {
+            Some(index) => index.notes.keys_of(slots, memory).await,
+            None => None,
+        };
         *place = index.map(|index| Index { used_at: store.env().clock.monotonic(), ..index });
         Ok(keys)
     }
@@ -307,6 +321,7 @@ mod tests {
     use std::pin::pin;
     use std::task::{Context, Waker};
 
+    use ferrokit_engine::block_on;
     use ferrokit_storage::sim::SimMachine;
 
     use super::*;
@@ -333,10 +348,10 @@ mod tests {
 
         let near = SlotSet::from_bounds(&[16_000, 16_383, 0, 400]);
         let memory = &mut Reservation::default();
-        let mut noted = notes.keys_of(&near, memory).unwrap();
+        let mut noted = block_on(notes.keys_of(&near, memory)).unwrap();
         noted.sort();
         let wanted = keys.iter().map(String::as_bytes).filter(|key| near.contains(slot_of(key)));
         assert!(noted.iter().map(|key| &**key).eq(wanted));
-        assert_eq!(notes.keys_of(&SlotSet::from_bounds(&[8000, 8000]), memory), None);
+        assert_eq!(block_on(notes.keys_of(&SlotSet::from_bounds(&[8000, 8000]), memory)), None);
     }
 }
