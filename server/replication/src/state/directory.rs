@@ -97,6 +97,12 @@ mod tests {
     }
 
     #[test]
+    fn a_stored_change_is_read() {
+        let stored = b"\0\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0";
+        assert_eq!(records::Record::decode(stored), Some(DirectoryChange { from: 1, to: 2 }));
+    }
+
+    #[test]
     fn no_crash_of_a_start_makes_the_store_look_like_a_copy() {
         for steps in 0.. {
             let machine = SimMachine::new(1);
