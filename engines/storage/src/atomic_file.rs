@@ -9,6 +9,7 @@
 //!
 //! The other operations on paths and whole files that engines share are here too.
 
+use std::future::ready;
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
@@ -19,6 +20,7 @@ use crate::fs::{File, Fs, OpenMode};
 pub const TEMPORARY_SUFFIX: &str = ".tmp";
 /// The same beside an operator's file, where a `NAME.tmp` may be the operator's too.
 const REWRITE_SUFFIX: &str = ".ferrokit.tmp";
+const RENEWED_BYTES_MAX: usize = 4096;
 
 /// Returns the path of `name` in `directory`.
 pub fn join(directory: &str, name: &str) -> String {
@@ -47,7 +49,7 @@ pub fn split(path: &str) -> (&str, &str) {
 /// content, which a crash may undo. `Io`: the file has its old content.
 pub async fn replace_file(fs: &dyn Fs, directory: &str, name: &str, bytes: Vec<u8>) -> Result<()> {
     let create = |temporary: &str, _: &str| fs.open(temporary, OpenMode::CreateNew);
-    replace(fs, directory, name, TEMPORARY_SUFFIX, bytes, create).await
+    replace(fs, directory, name, TEMPORARY_SUFFIX, bytes, create, |_| ready(Ok(()))).await
 }
 
 /// As [`replace_file`], for an existing file. The new file keeps the old owner, group and mode, as
@@ -57,7 +59,24 @@ pub async fn replace_file(fs: &dyn Fs, directory: &str, name: &str, bytes: Vec<u
 /// `NotFound`; those of [`replace_file`].
 pub async fn rewrite_file(fs: &dyn Fs, directory: &str, name: &str, bytes: Vec<u8>) -> Result<()> {
     let create = |temporary: &str, path: &str| fs.create_like(temporary, path);
-    replace(fs, directory, name, REWRITE_SUFFIX, bytes, create).await
+    replace(fs, directory, name, REWRITE_SUFFIX, bytes, create, |_| ready(Ok(()))).await
+}
+
+/// Replaces a small file of a store by an equal one with another [identity](File::identity).
+/// `announce` gets that identity before the new file has the name.
+///
+/// # Errors
+/// Those of [`read_file`], of `announce` and of [`replace_file`].
+pub async fn renew_file(
+    fs: &dyn Fs,
+    directory: &str,
+    name: &str,
+    announce: impl AsyncFnOnce(u64) -> Result<()>,
+) -> Result<()> {
+    let bytes = read_file(fs, &join(directory, name), RENEWED_BYTES_MAX).await?;
+    let create = |temporary: &str, path: &str| fs.create_like(temporary, path);
+    let before_rename = |file: Arc<dyn File>| async move { announce(file.identity()?).await };
+    replace(fs, directory, name, TEMPORARY_SUFFIX, bytes, create, before_rename).await
 }
 
 /// Reads a file of at most `bytes_max` bytes.
@@ -73,13 +92,14 @@ pub async fn read_file(fs: &dyn Fs, path: &str, bytes_max: usize) -> Result<Vec<
     }
 }
 
-async fn replace(
+async fn replace<F: Future<Output = Result<()>>>(
     fs: &dyn Fs,
     directory: &str,
     name: &str,
     suffix: &str,
     bytes: Vec<u8>,
     create: impl Fn(&str, &str) -> Result<Arc<dyn File>>,
+    before_rename: impl FnOnce(Arc<dyn File>) -> F,
 ) -> Result<()> {
     let path = join(directory, name);
     let temporary = format!("{path}{suffix}");
@@ -87,7 +107,8 @@ async fn replace(
     let written = async {
         let file = create(&temporary, &path)?;
         file.write_at(0, bytes).await?;
-        file.sync_all().await
+        file.sync_all().await?;
+        before_rename(file).await
     };
     if let Err(error) = written.await.and_then(|()| fs.rename(&temporary, &path)) {
         // The temporary file may occupy the missing space. If the removal fails too, the next open

@@ -6,13 +6,11 @@
 
 use ferrokit_engine::{Durability, EngineUrl, Result};
 use ferrokit_redis::Store;
-use ferrokit_storage::atomic_file::{TEMPORARY_SUFFIX, join, read_file, remove_if_present};
+use ferrokit_storage::atomic_file::{join, renew_file};
 use ferrokit_storage::identity::IDENTITY_FILE_NAME;
 use ferrokit_storage::{Fs, OpenMode};
 
 use super::records::{self, Contact, DirectoryChange, default_if_damaged};
-
-const FILE_BYTES_MAX: usize = 4096;
 
 /// Returns the identity, which is 0 if there is none. The records of an original may still name the
 /// one before, if the device is full.
@@ -31,9 +29,13 @@ pub(super) async fn renew_identity(
     let last = records::load_or_default::<DirectoryChange>(store).await?;
     // A crash may have ended the last start before its records were written.
     let last = if last.to == found { last } else { unchanged };
+    // Without this, a crash after the rename would make the store look like a copy.
+    let announce = async |to| {
+        records::save(store, &DirectoryChange { from: found, to }, Durability::Synced).await
+    };
     let renewed = async {
         finish(store, last).await?;
-        replace_file(store, fs, url.path(), found).await
+        renew_file(fs, url.path(), IDENTITY_FILE_NAME, announce).await
     };
     // A server must start on a full device too.
     if let Err(error) = renewed.await {
@@ -49,21 +51,6 @@ pub(super) async fn renew_identity(
 
 fn identity_of(fs: &dyn Fs, directory: &str) -> Result<u64> {
     fs.open(&join(directory, IDENTITY_FILE_NAME), OpenMode::Read)?.identity()
-}
-
-async fn replace_file(store: &Store, fs: &dyn Fs, directory: &str, from: u64) -> Result<()> {
-    let path = join(directory, IDENTITY_FILE_NAME);
-    let temporary = format!("{path}{TEMPORARY_SUFFIX}");
-    let bytes = read_file(fs, &path, FILE_BYTES_MAX).await?;
-    remove_if_present(fs, &temporary)?;
-    let file = fs.create_like(&temporary, &path)?;
-    file.write_at(0, bytes).await?;
-    file.sync_all().await?;
-    // Without this, a crash after the rename would make the store look like a copy.
-    let change = DirectoryChange { from, to: file.identity()? };
-    records::save(store, &change, Durability::Synced).await?;
-    fs.rename(&temporary, &path)?;
-    fs.sync_dir(directory)
 }
 
 /// Lets the records that name the earlier identity name the new one.
