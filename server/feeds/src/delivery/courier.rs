@@ -15,6 +15,7 @@ use ferrokit_sinks::{Batch, Sink};
 use tokio::time::{sleep, timeout};
 
 use super::assignment::{Assignment, Ending, GATE_PERIOD};
+use super::online_replicas::OnlineReplicas;
 use super::parent::Parent;
 use super::remote::Remote;
 use super::retry::{Blame, Failure, Retries};
@@ -41,6 +42,7 @@ struct Courier<'c> {
     assignment: &'c Assignment,
     group: Vec<u8>,
     retries: Retries<'c>,
+    replicas: OnlineReplicas,
     /// These two are made at their first use, where a failure is reported and retried.
     transformer: Option<Transformer>,
     sink: Option<Box<dyn Sink>>,
@@ -53,6 +55,7 @@ impl<'c> Courier<'c> {
             assignment,
             group: assignment.definition.group(),
             retries: Retries::new(&assignment.definition),
+            replicas: OnlineReplicas::default(),
             transformer: None,
             sink: None,
             remote: assignment
@@ -285,6 +288,7 @@ impl<'c> Courier<'c> {
         let sink = definition.sink().filter(|_| !step.results.is_empty());
         if sink.is_some() || !remote_writes.is_empty() {
             assignment.secure_source().await?;
+            self.replicas.await_having(assignment, step).await?;
         }
         let catalog =
             services.state.pipelines.catalog(&mut assignment.db(&mut Tally::default())).await?;

@@ -8,6 +8,7 @@
 //! | `supervisor` | begins and ends the couriers, and measures the lag |
 //! | `courier` | the loop of one courier: read, transform, send, commit |
 //! | `assignment` | what a courier asks of the server: permissions, durability, the commit |
+//! | `online_replicas` | the wait for replicas, if the pipeline names no number |
 //! | `transformer` | runs the function on another thread |
 //! | `whole` | present values in place of changes |
 //! | `step` | one batch on its way |
@@ -16,6 +17,7 @@
 
 mod assignment;
 mod courier;
+mod online_replicas;
 mod parent;
 mod remote;
 mod retry;

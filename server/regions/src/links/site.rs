@@ -10,7 +10,7 @@ use ferrokit_server_core::commands::seams::DOWN;
 use ferrokit_server_core::configuration::config::AppendFsync;
 use ferrokit_server_replication::state::stream::changes_of;
 use ferrokit_slots::Route;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::{RegionServices, dialing};
 use crate::parameters::RegionSettings;
@@ -18,8 +18,6 @@ use crate::state::addresses;
 
 /// Neither the end of a lease nor the silence of a replica wakes a task, so a wait looks this often.
 const RECHECK_PERIOD: Duration = Duration::from_millis(10);
-/// A replica that has been silent for longer does not delay other regions.
-const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct OwnSite(pub(super) Arc<RegionServices>);
 
@@ -77,8 +75,7 @@ impl OwnSite {
 
     async fn replicated(&self) {
         let Ok(offset) = changes_of(self.0.store()).map(|it| it.position().0) else { return };
-        let reached = || self.0.state.replication.replicas.reached_by_online(offset, SILENCE_MAX);
-        while timeout(RECHECK_PERIOD, reached()).await.is_err() {}
+        self.0.state.replication.replicas.secured(offset).await;
     }
 
     /// Fails if another server may have taken over since `tenure`.

@@ -2,6 +2,7 @@
 //!
 //! Lock order: the locks here are leaves.
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,12 +15,17 @@ use ferrokit_server_core::clients::pubsub::{Kind, Relay};
 use ferrokit_server_core::configuration::settings::primary::Primary;
 use ferrokit_server_core::system::lock;
 use tokio::sync::Notify;
+use tokio::time::timeout;
 
 use super::command_streams::{Edition, Ends, Handshake};
 use super::message::{Ack, FromPrimary};
 
 /// The publications that may wait for one replica. Later ones do not reach it.
 const PUBLICATIONS_BYTES_MAX: usize = 32 << 20;
+/// A replica that has been silent for longer delays neither other regions nor sinks.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// Nothing tells when a replica has fallen silent.
+const RECHECK_PERIOD: Duration = Duration::from_millis(10);
 
 /// What a connection has said in REPLCONF.
 #[derive(Debug, Default, Clone)]
@@ -301,14 +307,25 @@ impl Replicas {
     /// take over and were heard lately. Only an acknowledgement makes it look again.
     pub async fn reached_by_online(&self, offset: u64, silence_max: Duration) {
         let quorum = Quorum { offset, ..Quorum::default() };
+        self.urge_until(quorum, || self.do_online_have(quorum, silence_max)).await;
+    }
+
+    /// Like [`reached_by_online`](Self::reached_by_online), but it also notices a replica that falls
+    /// silent.
+    pub async fn secured(&self, offset: u64) {
+        let quorum = Quorum { offset, ..Quorum::default() };
+        let mut reached = pin!(self.reached_by_online(offset, SILENCE_MAX));
+        while timeout(RECHECK_PERIOD, &mut reached).await.is_err()
+            && !self.do_online_have(quorum, SILENCE_MAX)
+        {}
+    }
+
+    fn do_online_have(&self, quorum: Quorum, silence_max: Duration) -> bool {
         let is_online = |it: &Replica| {
             it.is_ferrokit() && it.ack().is_some() && self.silence_of(it) <= silence_max
         };
-        let is_reached = || {
-            self.do_required_have(quorum)
-                && self.list.load().iter().all(|it| it.has(quorum) || !is_online(it))
-        };
-        self.urge_until(quorum, is_reached).await;
+        self.do_required_have(quorum)
+            && self.list.load().iter().all(|it| it.has(quorum) || !is_online(it))
     }
 
     async fn urge_until(&self, quorum: Quorum, is_reached: impl Fn() -> bool) {

@@ -3,6 +3,7 @@
 use ferrokit_storage::sim::CrashMode;
 use ferrokit_testing::seed;
 
+use super::proxy::Proxy;
 use super::{HYBRIDLOG, LSM, Node};
 use crate::pipelines::receiver::Receiver;
 use crate::pipelines::{add, await_property, drained, entries, numbered, order, property};
@@ -64,4 +65,25 @@ fn an_entry_leaves_only_when_enough_replicas_have_it() {
     assert!(receiver.accepted().is_empty());
     replica.follow(Some(primary.port()));
     await_property(client, "delivered", "1");
+}
+
+#[test]
+fn a_replica_that_is_online_has_what_a_sink_has_and_a_slow_one_is_given_up() {
+    let receiver = Receiver::start();
+    let primary = Node::with(HYBRIDLOG, &[("pipeline-sinks", &receiver.declaration(""))]);
+    let client = &mut primary.client();
+    order(client, "PIPELINE.CREATE p FROM in TO SINK hook BATCH 1");
+    let proxy = Proxy::to(primary.port());
+    let replica = Node::replica_of(proxy.port, LSM);
+    until("it acknowledges", || client.ask("WAIT 1 100") == Value::Integer(1));
+    proxy.delay(300);
+    for numbers in [1..=1, 2..=4] {
+        let count = *numbers.end() as usize;
+        add(client, "in", numbers);
+        until("the entries arrive", || receiver.accepted().len() == count);
+        assert_eq!(replica.ask("XLEN in").integer(), count as i64);
+    }
+    proxy.stall(true);
+    add(client, "in", [5]);
+    await_property(client, "delivered", "5");
 }
