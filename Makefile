@@ -314,6 +314,12 @@ beyond-memory: $(RELEASE_BUILD) ## 30 minutes on three times the data that the s
 careless-tenants: $(RELEASE_BUILD) ## 10 minutes of tenants that ask for too much, beside a quiet one (as root)
 	scripts/careless-tenants --server $(if $(RELEASE_BUILD),$(TARGET)/release/ferrokit-server,$(SERVER))
 
+guided-build: ## the fastest server, with profile-guided optimization, as target/guided/ferrokit-server
+	scripts/guided-build
+
+guided-suite: ## Redis' own tests on that server
+	scripts/redis-suite --server $(TARGET)/guided/ferrokit-server --jobs 4 --engine hybridlog
+
 local-embeddings: ## a model in the process: beside sentence-transformers, and in an example (gigabytes)
 	cargo build --locked --release -p ferrokit-server -p ferrokit-embedding --features ferrokit-server/local-embeddings \
 	  --bin ferrokit-server --example embed

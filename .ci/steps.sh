@@ -3,7 +3,7 @@
 
 logs=${CARGO_TARGET_DIR:-target}/ci
 # The later steps of a tier use what these have built.
-builds=" clippy build build-features operator-build release-build "
+builds=" clippy build build-features operator-build release-build guided-build "
 table=()
 failures=0
 skips=0

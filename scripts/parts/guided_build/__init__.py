@@ -1,0 +1,1 @@
+"""The parts of scripts/guided-build: the requests of some applications, and the servers that get them."""
