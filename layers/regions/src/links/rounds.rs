@@ -26,6 +26,7 @@ impl Primary {
     pub(super) async fn keep_advancing(&self) -> Result<()> {
         let mut entered = self.now();
         loop {
+            self.rest_while_paused().await;
             let changed = self.changed.notified();
             self.refresh_slots();
             self.secure_mark().await?;

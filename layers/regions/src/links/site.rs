@@ -69,6 +69,11 @@ pub trait Site: Send + Sync {
         false
     }
 
+    /// Returns whether the work that is done by the clock must rest, as a test may ask.
+    fn pauses_jobs(&self) -> bool {
+        false
+    }
+
     /// Returns the slot of a key, also on a server without a cluster.
     fn slot_of(&self, key: &[u8]) -> u16;
 

@@ -20,6 +20,7 @@ const QUIET_TIME: Duration = Duration::from_secs(1);
 /// The log keeps at most so much while the engine is full.
 const SCARCE_LOG_BYTES: u64 = 256 << 10;
 const RECORD_INTERVAL: Duration = Duration::from_millis(250);
+const PAUSED_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Primary {
     pub(super) async fn keep_settling(&self) -> Result<()> {
@@ -27,6 +28,7 @@ impl Primary {
         let mut swept_in = None;
         let mut meter = shadows::Meter::of(&self.store);
         loop {
+            self.rest_while_paused().await;
             let has_more = self.settle_step().await?;
             let entries = shadows::entry_count(&self.store).await?;
             let is_at_rest = !has_more && self.local.epoch() >= self.state().wanted;
@@ -54,6 +56,7 @@ impl Primary {
     pub(super) async fn keep_trimming(&self) -> Result<()> {
         let mut last_commit = self.now();
         loop {
+            self.rest_while_paused().await;
             let end = self.log.next();
             self.trim(self.now() > last_commit + QUIET_TIME).await?;
             if timeout(QUIET_TRIM_INTERVAL, self.log.wait_for(end)).await.is_ok() {
@@ -67,6 +70,7 @@ impl Primary {
         let mut announced = None;
         let mut recorded_end = self.log.next();
         loop {
+            self.rest_while_paused().await;
             // Shards can see their region differently, so each speaks only when its view changes.
             let view = (self.state().term, self.site.servers().addresses());
             let end = self.log.next();
@@ -88,6 +92,13 @@ impl Primary {
             announced = Some(view);
             recorded_end = end;
             sleep(RECORD_INTERVAL).await;
+        }
+    }
+
+    /// Each job that runs by the clock calls this before a step.
+    pub(super) async fn rest_while_paused(&self) {
+        while self.site.pauses_jobs() {
+            sleep(PAUSED_INTERVAL).await;
         }
     }
 

@@ -48,6 +48,11 @@ impl Instance {
         self.uptime_secs.load(Ordering::Relaxed)
     }
 
+    /// Whether DEBUG PAUSE-CRON has stopped the periodic work.
+    pub fn pauses_jobs(&self) -> bool {
+        self.pauses_jobs.load(Ordering::Relaxed)
+    }
+
     /// Asks for the server to be stopped.
     pub fn request_shutdown(&self) {
         self.shutdown_requested.notify_one();

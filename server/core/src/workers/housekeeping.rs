@@ -31,7 +31,7 @@ pub(super) async fn run_housekeeping(worker: Rc<Worker>) {
         crate::system::allocator::release_idle_pages();
         let now = (services.monotonic() - start).as_secs();
         services.instance.uptime_secs.fetch_max(now, Ordering::Relaxed);
-        let is_paused = services.instance.pauses_jobs.load(Ordering::Relaxed);
+        let is_paused = services.instance.pauses_jobs();
         if !is_paused {
             end_stalled_clients(&worker, services.instance.uptime());
         }
@@ -68,14 +68,15 @@ pub(super) async fn run_expiry(worker: Rc<Worker>) {
             services.instance.quiet.rest().await;
         }
         ticks.tick().await;
-        let is_active = !services.instance.pauses_jobs.load(Ordering::Relaxed)
-            && !services.persistence.is_loading();
+        let is_active = !services.instance.pauses_jobs() && !services.persistence.is_loading();
         if is_active {
             services.run_expiry_step().await;
             remove_further_expired_keys(services).await;
         }
         if !services.persistence.is_loading() {
-            services.store().tick();
+            if is_active {
+                services.store().tick();
+            }
             let mut tally = Tally::default();
             services.persistence.evict_surplus(&mut tally).await;
             worker.stats().add(&tally);

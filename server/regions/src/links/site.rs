@@ -120,6 +120,10 @@ impl Site for OwnSite {
         self.0.state.gate.as_ref().is_some_and(|gate| !gate.view().map.moves.is_empty())
     }
 
+    fn pauses_jobs(&self) -> bool {
+        self.0.instance.pauses_jobs()
+    }
+
     fn slot_of(&self, key: &[u8]) -> u16 {
         ferrokit_slots::slot_of(key)
     }

@@ -25,6 +25,8 @@ fn commands_on_shared_keys_cost_what_they_touch() {
     let mut rows = Row::all();
     rows.retain(|row| !row.is_in_script && row.keys().iter().any(is_shared));
     rows.retain(|row| !row.requests.starts_with("FCALL"));
+    // This row names a feed and no key, and the relay works beside it at its own pace.
+    rows.retain(|row| !row.requests.starts_with("CDC."));
     let found = excesses(ENGINE, REGION, &rows, &[Ballast::Long, Ballast::Large]);
     let known = BTreeSet::from_iter(lines_of(include_str!("shared.txt")));
     let new = found.iter().filter(|(name, _)| !known.contains(name.as_str()));
@@ -32,6 +34,14 @@ fn commands_on_shared_keys_cost_what_they_touch() {
     let mended = known.iter().filter(|name| !found.contains_key(**name));
     report.extend(mended.map(|name| format!("keeps the law now: {name}\n")));
     assert!(report.is_empty(), "\n{report}");
+}
+
+#[test]
+fn no_job_of_the_region_is_counted() {
+    let mut world = World::new(ENGINE, REGION, Ballast::None);
+    world.cost_of("SET string 1\nHSET hash field 1");
+    // After a quiet second, a region that is not paused deletes the entries of its log.
+    assert_eq!(world.cost_of("BLPOP absent 1.5").logged_bytes, 0);
 }
 
 #[test]

@@ -20,7 +20,6 @@ use super::meter::Counters;
 use super::row::Row;
 use crate::support::until;
 
-const SWEEP_ATTEMPTS: u32 = 3;
 const CALLING_SCRIPT: &str = "return redis.call(unpack(ARGV))";
 const LIBRARY: &str = "#!lua name=library
     local function length(keys) return redis.call('STRLEN', keys[1]) end
@@ -33,7 +32,6 @@ pub(super) struct World {
     counters: Arc<Counters>,
     random: Arc<SeededRandom>,
     ballast: Ballast,
-    is_region: bool,
     /// The keys that are as their originals, and that were written since `flushes` last changed.
     restored: BTreeSet<&'static str>,
     flushes: [Option<u64>; 2],
@@ -56,7 +54,6 @@ impl World {
             counters,
             random,
             ballast,
-            is_region: settings.iter().any(|(name, _)| *name == "region"),
             restored: BTreeSet::new(),
             flushes: [None; 2],
         };
@@ -94,10 +91,6 @@ impl World {
             );
             if cost.logged_bytes > 0 {
                 self.restored.retain(|key| !keys.contains(key));
-            }
-            // A region samples its metadata by a timer. A command's own sweep comes in each attempt.
-            if self.is_region && cost.sweep_steps > 0 && attempt < SWEEP_ATTEMPTS {
-                continue;
             }
             if keys.is_empty() || !self.flushes_have_changed() {
                 return cost;

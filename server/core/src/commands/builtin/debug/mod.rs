@@ -243,7 +243,7 @@ const HELP: &[&str] = &[
     "    Show how the value of <key> is stored.",
     "PAUSE-CRON <0|1>",
     "    Stop what is done by the clock: expiring keys, disconnecting silent or slow",
-    "    clients, checkpoints. What appendfsync promises is kept.",
+    "    clients, checkpoints, a region's upkeep. What appendfsync promises is kept.",
     "POPULATE <count> [<prefix>] [<size>]",
     "    Create <count> strings in keys named <prefix>:<number> (default prefix: key).",
     "PROTOCOL <type>",
