@@ -23,8 +23,14 @@ pub(super) fn note(cx: &mut Context<'_>) {
     // A forwarded connection carries the writes of many clients.
     if !cx.session.routing.is_forwarded {
         let database = cx.session.keyspace;
+        let mut indexes = key_indexes(cx.entry, cx.args);
+        // A run has the arguments of all its requests, but a command of one key declares only the first.
+        if indexes.len() == 1 && cx.calls() > 1 {
+            let width = (cx.args.len() - 1) / cx.calls();
+            indexes.extend((1..cx.calls()).map(|request| 1 + request * width));
+        }
         let last = &mut cx.session.extras.get_or_insert_default().last_write;
-        update(last, cx.services.store(), database, cx.entry, cx.args);
+        update(last, cx.services.store(), database, cx.entry, cx.args, &indexes);
     }
 }
 
@@ -44,7 +50,7 @@ pub(super) fn note_forwarded(cx: &mut Context<'_>) {
         // Only the other server learns whether a script writes.
         let may_script_write = entry.script.is_some() && !entry.flags.contains(Flags::READONLY);
         if entry.flags.contains(Flags::WRITE) || may_script_write {
-            update(&mut last, store, session.keyspace, entry, args);
+            update(&mut last, store, session.keyspace, entry, args, &key_indexes(entry, args));
         }
     }
     session.extras.get_or_insert_default().last_write = last;
@@ -56,8 +62,8 @@ fn update(
     database: KeyspaceId,
     entry: &CommandEntry,
     args: Command<'_>,
+    indexes: &[usize],
 ) {
-    let indexes = key_indexes(entry, args);
     let is_flush = indexes.is_empty() && entry.categories.contains(Categories::KEYSPACE);
     if entry.flags.contains(Flags::ADMIN) || indexes.is_empty() && !is_flush {
         return;

@@ -2,7 +2,7 @@
 
 use super::{add, await_exchange, pair, region};
 use crate::federation::run;
-use crate::support::TestServer;
+use crate::support::{TestServer, info_field, request};
 
 #[test]
 fn a_local_write_is_not_confirmed() {
@@ -21,6 +21,21 @@ fn a_local_write_is_not_confirmed() {
         FLUSHDB -> OK
         REGION WAIT 1 0 -> 1",
     );
+}
+
+#[test]
+fn a_shared_write_is_confirmed_behind_a_local_one_of_its_batch() {
+    let (_servers, [mut eu, _]) = pair(&[("region-prefixes", "s:")]);
+    for form in ["SET {} 1", "SET {} 1 EX 99", "SETEX {} 99 1", "MSET {} 1"] {
+        let requests = ["local", "s:1", "local"].map(|key| {
+            let line = form.replace("{}", key);
+            request(&Vec::from_iter(line.split(' ')))
+        });
+        eu.send(&requests.concat());
+        eu.expect(b"+OK\r\n+OK\r\n+OK\r\n");
+        run(&mut eu, "REGION WAIT 1 0 -> 1");
+    }
+    assert_ne!(info_field(&mut eu, "batched_writes"), "0");
 }
 
 #[test]
