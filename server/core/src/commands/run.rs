@@ -78,11 +78,12 @@ impl Run {
         }
         let mut writes = None;
         if let Some(count_puts) = entry.count_puts {
-            let may_join = self.len > 0
-                || is_repeated(request, input, &bytes) && may_put_together(services, session);
+            let may_join =
+                self.len > 0 || is_repeated(request, input, &bytes) && may_put_together(services);
             let puts = if may_join { count_puts(args) } else { None };
             writes = puts.and_then(|puts| self.writes_with(puts, bytes.len()));
-            if writes.is_none() {
+            // A move of its slot may hold a write back.
+            if writes.is_none() || admission::is_undecided(services, session, Ok(entry), args) {
                 return false;
             }
         }
@@ -136,10 +137,9 @@ fn is_repeated(request: &Arguments, input: &[u8], bytes: &Range<usize>) -> bool 
     beginning(bytes.end).is_some_and(|next| Some(next) == beginning(bytes.start))
 }
 
-/// Whether no single write needs an eviction, an event, a time of its own or the gate of its slot.
-fn may_put_together(services: &Services, session: &Session) -> bool {
-    !session.routing.is_on
-        && services.persistence.is_within_data_limit()
+/// Whether no single write needs an eviction, an event or a time of its own.
+fn may_put_together(services: &Services) -> bool {
+    services.persistence.is_within_data_limit()
         && services.store().puts_without_events(false)
         && !metering::is_exact_time_asked(services)
 }

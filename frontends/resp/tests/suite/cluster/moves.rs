@@ -103,6 +103,33 @@ fn a_slot_moves_back_and_forth_under_writes_without_an_error_or_a_loss() {
     assert_eq!(low.ask("CLUSTER GETSLOTMIGRATIONS").array(), []);
 }
 
+#[test]
+fn a_move_takes_its_own_keys_from_batches_of_several_slots() {
+    let [low, high] = cluster(STEADY);
+    fill(&mut low.client());
+    let mut client = low.client();
+    let mut accepted = 0;
+    let mut round = 0;
+    let mut write_both = || {
+        round += 1;
+        let keys = [format!("{{b}}new{round}"), format!("{{c}}{round}")];
+        client.send(&keys.map(|key| crate::support::request(&["SET", &key, "1"])).concat());
+        accepted += i64::from(client.read_value() == ok());
+        assert_eq!(client.read_value(), ok());
+    };
+    write_both();
+    std::thread::scope(|scope| {
+        let moving = scope.spawn(|| low.give("3000 3999", &high));
+        while !moving.is_finished() {
+            write_both();
+        }
+    });
+    assert_ne!(crate::support::info_field(&mut client, "batched_writes"), "0");
+    assert_eq!(high.ask("KEYS {b}new*").array().len() as i64, accepted);
+    until("the old copy is purged", || low.ask("DBSIZE") == Value::Integer(round));
+    assert_eq!(high.ask("CLUSTER COUNTKEYSINSLOT 7365"), Value::Integer(0));
+}
+
 pub(super) struct SetOnDrop<'f>(pub(super) &'f AtomicBool);
 
 impl Drop for SetOnDrop<'_> {

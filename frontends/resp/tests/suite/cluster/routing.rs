@@ -53,6 +53,26 @@ fn requests_run_where_their_slot_is() {
     check_descriptions(&low, &high, &replica);
 }
 
+#[test]
+fn the_puts_of_a_pipeline_are_routed_one_by_one_and_share_their_writes() {
+    let [low, high, replica] = cluster(STEADY);
+    let mut client = low.client();
+    let sets = [["{b}1", "1"], ["c", "2"], ["{a}", "3"], ["{b}2", "4"], ["c", "5"]];
+    client.send(&sets.map(|[key, value]| crate::support::request(&["SET", key, value])).concat());
+    assert_eq!(sets.map(|_| client.read_value()), [ok(), ok(), high.moved(HIGH.1), ok(), ok()]);
+    let counts = ["batched_commands", "batched_writes"];
+    assert_eq!(counts.map(|name| crate::support::info_field(&mut client, name)), ["4", "2"]);
+
+    let msets = [["{b}1", "{b}2"], ["{b}1", "c"], ["{b}3", "{b}4"]];
+    client.send(&msets.map(|[a, b]| crate::support::request(&["MSET", a, "6", b, "6"])).concat());
+    let [first, across, last] = msets.map(|_| client.read_value());
+    assert_eq!([first, last], [ok(), ok()]);
+    assert_error(across, "CROSSSLOT ");
+    assert_eq!(client.ask("GET c"), text("5"));
+    assert_eq!(client.ask("WAIT 1 0"), Value::Integer(1));
+    assert_eq!(replica.ask("DEBUG DIGEST"), low.ask("DEBUG DIGEST"));
+}
+
 fn check_transactions_and_scripts(client: &mut Client, high: &Member) {
     for (second, queued, executed) in
         [("SET c 1", text("QUEUED"), "CROSSSLOT "), ("SET {a} 1", high.moved(HIGH.1), "EXECABORT ")]
