@@ -41,9 +41,22 @@ pub fn push_score(out: &mut Vec<u8>, score: f64) {
     // Comparing the bits leaves out -0.
     if (whole as f64).to_bits() == score.to_bits() && score.abs() <= INTEGER_MAX {
         push_integer(out, whole);
-    } else {
+    } else if !try_push_plain(out, score) {
         push_fraction(out, score, Precision::Shortest);
     }
+}
+
+/// Appends a fraction that needs no exponent, as most do. The library is several times as fast as `core`.
+fn try_push_plain(out: &mut Vec<u8>, score: f64) -> bool {
+    let mut buffer = zmij::Buffer::new();
+    let text = buffer.format(score).as_bytes();
+    let decimals = text.iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
+    let is_fraction = text[..text.len() - decimals].ends_with(b".") && !text.ends_with(b".0");
+    let is_plain = is_fraction && (decimals < 7 || (1e-3..1e4).contains(&score.abs()));
+    if is_plain {
+        out.extend_from_slice(text);
+    }
+    is_plain
 }
 
 impl Precision {
@@ -195,6 +208,19 @@ mod tests {
     }
 
     proptest::proptest! {
+        #[test]
+        fn plain_fractions_are_printed_as_all_others(digits: i64, dropped in 0..19_u32, scale in -25..5) {
+            let score: f64 = format!("{}e{scale}", digits / 10_i64.pow(dropped)).parse().unwrap();
+            let mut quick = Vec::new();
+            if try_push_plain(&mut quick, score) {
+                let mut slow = Vec::new();
+                push_fraction(&mut slow, score, Precision::Shortest);
+                // Two last digits can be equally near.
+                assert_eq!(quick[..quick.len() - 1], slow[..slow.len() - 1]);
+                assert_eq!(parse_score(&quick), Some(score));
+            }
+        }
+
         #[test]
         fn a_printed_score_is_read_back_exactly(bits: u64) {
             let score = f64::from_bits(bits);

@@ -180,3 +180,40 @@ fn pipelines_ranges_and_skipped_replies_keep_their_order() {
     assert_eq!(field(&mut client, "keyspace_misses"), 2);
     assert_eq!(client.ask("COMMANDLOG LEN LARGE-REPLY").integer(), 4);
 }
+
+#[test]
+fn bits_are_counted_and_found_with_less_memory_than_one_copy() {
+    let last_bit = 8 * LEN as i64 - 1;
+    // The pieces of a range from bit 11 begin behind each multiple of 64 KiB.
+    let ones = [5, 8 * MIB as i64 + 7, 8 * MIB as i64 + 8, last_bit - 3];
+    for engine in ["hybridlog:{}", "dash:"] {
+        let server = TestServer::on(engine);
+        let mut client = server.client();
+        for bit in ones.iter().rev() {
+            client.check(&format!("SETBIT zeros {bit} 1"), ":0\r\n");
+        }
+        // The inverse begins with a byte that needs a mark.
+        client.check("BITOP NOT ones zeros", &format!(":{LEN}\r\n"));
+        client.check("BITOP OR full zeros ones", &format!(":{LEN}\r\n"));
+        client.check("CONFIG SET request-max-memory 4mb", OK);
+        client.ask("CONFIG RESETSTAT");
+        let answers = [
+            ("BITCOUNT zeros".to_owned(), 4),
+            ("BITCOUNT ones".to_owned(), last_bit - 3),
+            ("BITCOUNT zeros 1 -2".to_owned(), 2),
+            ("BITCOUNT zeros 6 -5 BIT".to_owned(), 2),
+            ("BITCOUNT zeros 5 -4 BIT".to_owned(), 4),
+            ("BITCOUNT ones 11 -2 BIT".to_owned(), last_bit - 14),
+            ("BITPOS zeros 1 11 -1 BIT".to_owned(), ones[1]),
+            ("BITPOS ones 0 1".to_owned(), ones[1]),
+            (format!("BITPOS zeros 1 {} -1 BIT", ones[2] + 1), ones[3]),
+            (format!("BITPOS zeros 1 {} -5 BIT", ones[2] + 1), -1),
+            ("BITPOS full 0".to_owned(), last_bit + 1),
+            ("BITPOS full 0 0 -1".to_owned(), -1),
+        ];
+        for (command, answer) in &answers {
+            assert_eq!(client.ask(command), Value::Integer(*answer), "{engine}: {command}");
+        }
+        assert_eq!(field(&mut client, "keyspace_hits"), answers.len());
+    }
+}

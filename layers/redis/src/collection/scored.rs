@@ -211,6 +211,33 @@ pub(crate) async fn add_all(set: &mut Collection<'_>, members: &[(&[u8], f64)]) 
     Ok(len(set).saturating_sub(len_before))
 }
 
+/// Fills an empty set that replaces its key, and so is recorded whole. The members must differ, and
+/// be in order.
+pub(crate) async fn build(set: &mut Collection<'_>, members: &[(Vec<u8>, f64)]) -> Result<()> {
+    debug_assert_eq!(len(set), 0);
+    if members.iter().any(|(_, score)| score.is_nan()) {
+        return Err(NOT_A_NUMBER);
+    }
+    let longest = members.iter().map(|(member, _)| member.len()).max().unwrap_or(0);
+    make_room(set, members.len(), longest).await?;
+    let is_large = is_large(set);
+    let leaf_element = |(member, score): &(Vec<u8>, f64)| {
+        (key_of(member, *score), value_in_tree(is_large, *score))
+    };
+    ORDER.append_all(set, members.iter().map(leaf_element)).await?;
+    if is_large {
+        let element_at = |index: usize| (&members[index].0[..], pack(members[index].1));
+        SCORES.build(set, members.len(), element_at).await?;
+    }
+    Ok(())
+}
+
+/// As in Redis, only the large encoding keeps the sign of a zero.
+#[inline]
+fn value_in_tree(is_large: bool, score: f64) -> &'static [u8] {
+    if is_large && score.to_bits() == SIGN { &[1] } else { &[] }
+}
+
 /// Gives a score to a member whose present score is `before`.
 pub(crate) async fn put(
     set: &mut Collection<'_>,
@@ -227,8 +254,7 @@ pub(crate) async fn put(
         let count = len(set) + 1;
         make_room(set, count, member.len()).await?;
     }
-    // As in Redis, only the large encoding keeps the sign of a zero.
-    let value: &[u8] = if is_large(set) && score.to_bits() == SIGN { &[1] } else { &[] };
+    let value = value_in_tree(is_large(set), score);
     ORDER.put(set, &key_of(member, score), value).await?;
     if is_large(set) {
         SCORES.put(set, member, &pack(score)).await?;
@@ -413,7 +439,9 @@ fn pack(score: f64) -> SmallVec<[u8; 8]> {
 }
 
 fn unpack(packed: &[u8]) -> f64 {
-    f64::from_be_bytes(std::array::from_fn(|index| packed.get(index).copied().unwrap_or(0)))
+    let shifts = (0..u64::BITS).step_by(8).rev();
+    let bytes = packed.iter().zip(shifts).map(|(byte, shift)| u64::from(*byte) << shift);
+    f64::from_bits(bytes.sum())
 }
 
 #[cfg(test)]

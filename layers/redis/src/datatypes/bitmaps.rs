@@ -1,4 +1,4 @@
-//! Commands on the bits of strings: SETBIT, BITCOUNT, BITOP, BITFIELD and others. The algorithms
+//! Commands on the bits of strings: SETBIT, GETBIT, BITOP and BITFIELD. The algorithms
 //! are in [`bits`].
 
 use std::ops::Range;
@@ -8,12 +8,9 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 use ferrokit_work::Holding;
 
 use super::strings::StringEntry;
-use super::strings::parts::{
-    StringEdit, StringParts, read_string_parts, search_string, write_string_parts,
-};
+use super::strings::parts::{StringEdit, StringParts, read_string_parts, write_string_parts};
 use crate::algorithms::bits::{
-    self, BitOperation, BitRange, BitSelection, BitsError, Combination, FieldProgram, Selection,
-    Written,
+    self, BitOperation, BitSelection, BitsError, Combination, FieldProgram, Selection, Written,
 };
 use crate::concurrency::pace::note_bytes;
 use crate::db::{Db, ManyVisitor};
@@ -110,36 +107,6 @@ impl Db<'_> {
         let at = bits::len_with(0, offset) - 1;
         let get = |string: StringParts<'_>| bits::get(string.get(at..at + 1), offset % 8);
         read_string_parts(self, key, &[Span::at(at, 1)], get).await
-    }
-
-    /// BITCOUNT. An absent key has no ones.
-    ///
-    /// # Errors
-    /// `WRONG_TYPE`; the engine's errors.
-    pub async fn bit_count(&mut self, key: &[u8], range: BitRange) -> Result<u64> {
-        let count =
-            |string: StringParts<'_>| bits::count_in(string.len(), |it| string.get(it), range);
-        read_string_parts(self, key, &[range.span()], count).await
-    }
-
-    /// BITPOS. An absent key has only zeros.
-    ///
-    /// # Errors
-    /// `WRONG_TYPE`; the engine's errors.
-    pub async fn bit_position(
-        &mut self,
-        key: &[u8],
-        bit: bool,
-        range: BitRange,
-    ) -> Result<Option<u64>> {
-        let find = |string: StringParts<'_>, searched: Span| {
-            if !string.exists() {
-                return Some((!bit).then_some(0));
-            }
-            let end = searched.within(string.len()).end;
-            range.position_before(end, string.len(), |it| string.get(it), bit)
-        };
-        search_string(self, key, range.span(), find).await
     }
 
     /// BITOP: returns the length of the result. An empty result removes the destination.

@@ -3,6 +3,7 @@
 //! They use the basic operations of a `Db` or a collection, and make no write of the engine themselves.
 
 pub mod arrays;
+mod bit_ranges;
 mod bitmaps;
 pub mod geo;
 pub mod hashes;

@@ -1,15 +1,13 @@
 //! [`SetInputs`]: the sets and sorted sets of a union, an intersection or a difference, read in
 //! batches that fit into memory. The members of a plain set have the score 1.
 
-use std::collections::HashSet;
-
 use ferrokit_primitives::sort;
 use ferrokit_protocol::refusal::Result;
 use ferrokit_work::Holding;
+use foldhash::{HashMap, HashSet, HashSetExt};
 
 use super::sets::SetOperation;
 use super::sorted_sets::{Combination, InputScores, Scored, bytes_of_members};
-use crate::collection::Collection;
 use crate::collection::scored::{self, VisitScored};
 use crate::collection::sections::MEMBERS;
 use crate::db::Db;
@@ -17,6 +15,8 @@ use crate::layout::value::Type;
 
 /// Members that are read from an input at a time.
 const READ_AT_ONCE: usize = 512;
+/// The memory of the members that are compared with the other inputs of an intersection at a time.
+const INTERSECTED_BYTES: usize = 128 << 10;
 /// The memory that a member of a batch takes beside its bytes.
 const MEMBER_OVERHEAD_BYTES: usize = 64;
 /// What a member takes in a hash table, while that has grown and its old buckets still exist.
@@ -111,7 +111,8 @@ impl<'a> SetInputs<'a> {
         visit: &mut VisitScored<'_>,
     ) -> Result<()> {
         for input in &self.inputs {
-            input.scan(db, 0, usize::MAX, visit).await?;
+            let mut pass_on = |member: &[u8], score: f64| visit(member, nan_as_zero(score));
+            input.scan(db, 0, usize::MAX, &mut pass_on).await?;
             db.store.pause().await;
         }
         Ok(())
@@ -150,11 +151,9 @@ impl<'a> SetInputs<'a> {
         let mut batch = Vec::new();
         let mut bytes = 0;
         loop {
-            let mut members = Vec::new();
             let mut of_step = Holding::default();
-            let mut keep = |member: &[u8], score: f64| members.push((of_step.copy(member), score));
-            self.cursor = input.scan(db, self.cursor, READ_AT_ONCE, &mut keep).await?;
-            if operation == SetOperation::Intersection {
+            let mut members = self.read_step(db, input, enough, &mut of_step).await?;
+            if operation == SetOperation::Intersection && self.inputs.len() > 1 {
                 members = self.intersect(db, members).await?;
             }
             bytes += members.iter().map(|it| it.0.len() + MEMBER_OVERHEAD_BYTES).sum::<usize>();
@@ -174,6 +173,25 @@ impl<'a> SetInputs<'a> {
         Ok(Some(batch))
     }
 
+    /// Returns the next members of an input.
+    async fn read_step(
+        &mut self,
+        db: &mut Db<'_>,
+        input: Input<'_>,
+        enough: usize,
+        memory: &mut Holding,
+    ) -> Result<Vec<Scored>> {
+        let is_intersected = self.combination.operation == SetOperation::Intersection;
+        let fitting = INTERSECTED_BYTES / input.bytes.div_ceil(input.len.max(1)).max(1);
+        let count = if is_intersected { fitting.min(enough) } else { 0 }.max(READ_AT_ONCE);
+        let mut members = Vec::with_capacity(count.min(input.len));
+        let mut keep = |member: &[u8], score: f64| {
+            members.push((memory.copy(member), nan_as_zero(score)));
+        };
+        self.cursor = input.scan(db, self.cursor, count, &mut keep).await?;
+        Ok(members)
+    }
+
     /// Whether an input has expired since it was opened, so that a part of it may be missing in the
     /// result. The batches then begin again.
     pub(crate) async fn restart_if_expired(&mut self, db: &mut Db<'_>) -> Result<bool> {
@@ -189,21 +207,45 @@ impl<'a> SetInputs<'a> {
         Ok(has_expired)
     }
 
-    /// Returns those members of the first input that all others have.
-    async fn intersect(&self, db: &mut Db<'_>, mut members: Vec<Scored>) -> Result<Vec<Scored>> {
-        for input in &self.inputs[1..] {
-            if members.is_empty() {
+    /// Returns those members of the first input that all others have. Each other input is read or
+    /// searched, whichever is cheaper.
+    async fn intersect(&self, db: &mut Db<'_>, members: Vec<Scored>) -> Result<Vec<Scored>> {
+        let _table = Holding::of(members.len() * TABLE_BYTES_PER_MEMBER)?;
+        let mean_bytes = mean_bytes_of(&members);
+        let mut indexes = HashMap::<&[u8], usize>::default();
+        // For each member: the other inputs that have it, and its score so far.
+        let mut tallies: Vec<(usize, f64)> = members.iter().map(|it| (0, it.1)).collect();
+        let mut left: Vec<usize> = (0..members.len()).collect();
+        for (earlier, input) in self.inputs[1..].iter().enumerate() {
+            if left.is_empty() {
                 break;
             }
-            let mut other = db.write_collection(input.key, input.kind).await?;
-            for (done, (member, score)) in std::mem::take(&mut members).into_iter().enumerate() {
-                if let Some(found) = input.score_of(&mut other, &member).await? {
-                    members.push((member, self.combination.aggregate.apply(score, found)));
+            let mut note = |index: usize, score: f64| {
+                let (inputs, so_far) = &mut tallies[index];
+                if *inputs == earlier {
+                    *inputs += 1;
+                    *so_far = self.combination.aggregate.apply(*so_far, score);
                 }
-                other.pace(done).await;
+            };
+            if input.is_cheaper_to_read(left.len(), mean_bytes) {
+                if indexes.is_empty() {
+                    indexes.extend(left.iter().map(|index| (&members[*index].0[..], *index)));
+                }
+                let mut look_up = |member: &[u8], score: f64| {
+                    indexes.get(member).into_iter().for_each(|index| note(*index, score));
+                };
+                input.scan(db, 0, usize::MAX, &mut look_up).await?;
+            } else {
+                let sought: Vec<&[u8]> = left.iter().map(|index| &members[*index].0[..]).collect();
+                input.search(db, &sought, &mut |place, score| note(left[place], score)).await?;
             }
+            left.retain(|index| tallies[*index].0 > earlier);
+            db.store.pause().await;
         }
-        Ok(members)
+        drop(indexes);
+        let others = self.inputs.len() - 1;
+        let common = members.into_iter().zip(tallies).filter(|(_, (inputs, _))| *inputs == others);
+        Ok(common.map(|((member, _), (_, score))| (member, score)).collect())
     }
 
     /// Tells for members of the first input whether no other has them. Each other input is read or
@@ -216,24 +258,18 @@ impl<'a> SetInputs<'a> {
             left.insert(member);
             db.store.pause().await;
         }
-        let bytes: usize = left.iter().map(|member| member.len()).sum();
-        let lookup_bytes = BYTES_PER_LOOKUP + bytes / left.len().max(1);
+        let mean_bytes = mean_bytes_of(members);
         for input in self.inputs[1..].iter().filter(|input| input.len > 0) {
             if left.is_empty() {
                 break;
             }
-            if input.len <= left.len() * READS_PER_LOOKUP
-                && input.bytes <= left.len() * lookup_bytes
-            {
+            if input.is_cheaper_to_read(left.len(), mean_bytes) {
                 input.scan(db, 0, usize::MAX, &mut |member, _| _ = left.remove(member)).await?;
             } else {
-                let mut other = db.write_collection(input.key, input.kind).await?;
-                for (done, member) in std::mem::take(&mut left).into_iter().enumerate() {
-                    if input.score_of(&mut other, member).await?.is_none() {
-                        left.insert(member);
-                    }
-                    other.pace(done).await;
-                }
+                let sought: Vec<&[u8]> = left.iter().copied().collect();
+                input.search(db, &sought, &mut |place, _| _ = left.remove(sought[place])).await?;
+                // Otherwise the next list would cost as much as this one.
+                left.shrink_to(2 * left.len());
             }
             db.store.pause().await;
         }
@@ -254,7 +290,13 @@ impl Input<'_> {
         }
     }
 
-    /// One step of a scan, with weighted scores.
+    /// Whether a read of all its members costs less than so many lookups of members of that length.
+    fn is_cheaper_to_read(self, lookups: usize, member_bytes: usize) -> bool {
+        self.len <= lookups * READS_PER_LOOKUP
+            && self.bytes <= lookups * (BYTES_PER_LOOKUP + member_bytes)
+    }
+
+    /// One step of a scan, with weighted scores. As in Redis, 0 times an infinity is NaN.
     async fn scan(
         self,
         db: &mut Db<'_>,
@@ -264,21 +306,37 @@ impl Input<'_> {
     ) -> Result<u64> {
         // Opening it for reading would count another hit.
         let mut set = db.write_collection(self.key, self.kind).await?;
-        let mut weigh =
-            |member: &[u8], score: f64| visit(member, nan_as_zero(self.weighted(score)));
+        let mut weigh = |member: &[u8], score: f64| visit(member, self.weighted(score));
         match self.kind {
             Type::Set => MEMBERS.scan(&mut set, cursor, count, &mut |it| weigh(it.key, 1.0)).await,
             _ => scored::scan(&mut set, cursor, count, &mut weigh).await,
         }
     }
 
-    /// Returns the weighted score of a member. As in Redis, it is NaN for 0 times an infinity.
-    async fn score_of(self, set: &mut Collection<'_>, member: &[u8]) -> Result<Option<f64>> {
-        Ok(match self.kind {
-            Type::Set => MEMBERS.contains(set, member).await?.then_some(self.weight),
-            _ => scored::score_of(set, member).await?.map(|score| self.weighted(score)),
-        })
+    /// Visits the place and the weighted score of each sought member that the input has.
+    async fn search(
+        self,
+        db: &mut Db<'_>,
+        sought: &[&[u8]],
+        visit: &mut (dyn FnMut(usize, f64) + Send),
+    ) -> Result<()> {
+        let mut set = db.write_collection(self.key, self.kind).await?;
+        let table = if self.kind == Type::Set { MEMBERS } else { scored::SCORES };
+        for (place, member) in sought.iter().enumerate() {
+            table.look_ahead(&set, place, sought.len(), |index| sought[index]);
+            let score = match self.kind {
+                Type::Set => MEMBERS.contains(&mut set, member).await?.then_some(1.0),
+                _ => scored::score_of(&mut set, member).await?,
+            };
+            score.into_iter().for_each(|score| visit(place, self.weighted(score)));
+            set.pace(place).await;
+        }
+        Ok(())
     }
+}
+
+fn mean_bytes_of(members: &[Scored]) -> usize {
+    members.iter().map(|(member, _)| member.len()).sum::<usize>() / members.len().max(1)
 }
 
 pub(crate) fn nan_as_zero(score: f64) -> f64 {

@@ -1,11 +1,11 @@
 //! Commands on sets: SADD, SPOP, SINTER and others. A set is a `Table` without values.
 
-use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 use ferrokit_protocol::integer::parse_integer;
 use ferrokit_protocol::refusal::Result;
 use ferrokit_work::Holding;
+use foldhash::HashSet;
 
 use super::set_inputs::{SetInputs, TABLE_BYTES_PER_MEMBER};
 use super::sorted_sets::Combination;
@@ -59,6 +59,7 @@ impl Db<'_> {
     ) -> Result<()> {
         let mut set = self.read_collection(key, Type::Set).await?;
         for (done, candidate) in candidates.iter().enumerate() {
+            MEMBERS.look_ahead(&set, done, candidates.len(), |index| candidates[index]);
             visit(MEMBERS.contains(&mut set, candidate).await?);
             set.pace(done).await;
         }
@@ -176,7 +177,7 @@ impl Db<'_> {
             let mut set = db.replace_collection(destination, Type::Set).await?;
             if inputs.fits_in_memory() {
                 let members = combine(set.db(), operation, &mut inputs, usize::MAX).await?;
-                add_all(&mut set, &members.iter().map(Vec::as_slice).collect::<Vec<_>>()).await?;
+                build(&mut set, &members).await?;
             } else {
                 add_in_batches(&mut set, &mut inputs).await?;
                 if inputs.restart_if_expired(set.db()).await? {
@@ -213,7 +214,7 @@ async fn combine(
 async fn unite(db: &mut Db<'_>, inputs: &mut SetInputs<'_>) -> Result<Vec<Vec<u8>>> {
     let mut memory = Holding::default();
     let mut members = Vec::new();
-    let mut seen = HashSet::new();
+    let mut seen = HashSet::default();
     let mut keep = |member: &[u8], _: f64| {
         if inputs.is_one_set() {
             members.push(memory.copy(member));
@@ -231,6 +232,17 @@ async fn unite(db: &mut Db<'_>, inputs: &mut SetInputs<'_>) -> Result<Vec<Vec<u8
         members.sort_by_key(|member| parse_integer(member));
     }
     Ok(members)
+}
+
+/// Fills a new set with members that all differ.
+async fn build(set: &mut Collection<'_>, members: &[Vec<u8>]) -> Result<()> {
+    let limits = [EncodingLimit::IntsetEntries, EncodingLimit::SetEntries];
+    if !limits.into_iter().all(|limit| set.store().exceeds(limit, members.len())) {
+        let members: Vec<&[u8]> = members.iter().map(Vec::as_slice).collect();
+        return add_all(set, &members).await.map(drop);
+    }
+    set.set_encoding(Encoding::Large);
+    MEMBERS.build(set, members.len(), |index| (&members[index][..], [])).await
 }
 
 /// Fills a new set with a result that may be larger than memory.

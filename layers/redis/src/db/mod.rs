@@ -35,6 +35,7 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 
 pub(crate) use self::intent::{Counting, Intent};
 pub use self::listing::Listing;
+pub(crate) use self::paged::PART_BYTES_MAX;
 pub use self::plain_puts::{PLAIN_BYTES_MAX, PLAIN_PUTS_MAX, PlainPut};
 pub(crate) use self::read::whole;
 pub use self::read::{KeyInfo, ManyVisitor};

@@ -34,7 +34,7 @@ const BATCH_SPARE_BYTES: usize = 64;
 const FEW_SPANS: usize = 8;
 const SHORT_SPAN_BYTES: usize = FREE_BYTES / FEW_SPANS;
 /// So much of a string can be read without a copy of the rest.
-const PART_BYTES_MAX: usize = 4 << 20;
+pub(crate) const PART_BYTES_MAX: usize = 4 << 20;
 
 /// What a key holds.
 #[derive(Clone, Copy)]

@@ -24,6 +24,10 @@ const TRIES_BESIDE_WRITERS: usize = 3;
 const ROUNDS_AT_ONCE: usize = 64;
 /// Keys per read of the engine, so that the task can pause in between.
 const KEYS_PER_READ: usize = 256;
+/// So many waits for memory can overlap.
+const KEYS_PER_PREFETCH: usize = 16;
+/// The server announces so many keys of a request before it runs.
+const KEYS_PREFETCHED_BY_CALLER: usize = 8;
 
 pub(crate) type VisitParts<'a> = dyn FnMut(Parts<'_>) + Send + 'a;
 
@@ -444,6 +448,11 @@ impl Db<'_> {
         let mut found = 0;
         for (index, key) in keys.iter().enumerate() {
             self.store.pause().await;
+            if index % KEYS_PER_PREFETCH == 0 && keys.len() > KEYS_PREFETCHED_BY_CALLER {
+                let next = &keys[index..keys.len().min(index + KEYS_PER_PREFETCH)];
+                self.store.engine().prefetch(self.place(), next);
+                self.store.prefetch(self.keyspace, next);
+            }
             if let Some(expire_at) = self.peek_expiry(key).await? {
                 self.touch(key);
                 visitor.visit(index, Entry { value: &[], expire_at, sequence: None });

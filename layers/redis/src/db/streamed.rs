@@ -27,8 +27,15 @@ const LOCK_PAUSE: Duration = Duration::from_millis(1);
 pub struct StringReader {
     snapshot: Arc<Snapshot>,
     page: PageKey,
-    /// Within the stored form.
-    rest: Range<usize>,
+    rest: Chosen,
+}
+
+/// A range of a string.
+struct Chosen {
+    range: Range<usize>,
+    string_len: usize,
+    /// What its stored form has before the string.
+    mark_bytes: usize,
 }
 
 impl Db<'_> {
@@ -66,25 +73,25 @@ impl Db<'_> {
         Ok(Some(StringReader { snapshot, page: first_page_key(head.id), rest }))
     }
 
-    /// The head of a key, and the chosen range within its page, if that is long.
+    /// The head of a key, and the chosen range of its string, if that is long.
     async fn long_range(
         &mut self,
         key: &[u8],
         choose: &(impl Fn(usize) -> Range<usize> + Sync),
-    ) -> Result<Option<(StringHead, Range<usize>)>> {
+    ) -> Result<Option<(StringHead, Chosen)>> {
         let Some(head) = self.peek_string_head(key).await?.head() else { return Ok(None) };
-        let mut range = None;
+        let mut chosen = None;
         let mut look = |page: Parts<'_>| {
             let first = page.get(0..1).unwrap_or_default();
-            range = Value::decode(first).as_string().map(|string| {
+            chosen = Value::decode(first).as_string().map(|string| {
                 let mark_bytes = first.len() - string.len();
-                let chosen = choose(page.value_len() - mark_bytes);
-                chosen.start + mark_bytes..chosen.end + mark_bytes
+                let string_len = page.value_len() - mark_bytes;
+                Chosen { range: choose(string_len), string_len, mark_bytes }
             });
         };
         let page = first_page_key(head.id);
         self.at(PAGES).peek_entry_parts(&page, &[Span::at(0, 1)], &mut look).await?;
-        Ok(range.filter(|range| range.len() >= STREAMED_BYTES_MIN).map(|range| (head, range)))
+        Ok(chosen.filter(|it| it.range.len() >= STREAMED_BYTES_MIN).map(|chosen| (head, chosen)))
     }
 }
 
@@ -102,7 +109,17 @@ async fn lock_soon(store: &Store, keys: KeySet) -> Option<Transaction<'_>> {
 impl StringReader {
     /// The bytes that are left.
     pub fn remaining(&self) -> usize {
-        self.rest.len()
+        self.rest.range.len()
+    }
+
+    /// The place of the next byte in the string.
+    pub(crate) fn offset(&self) -> usize {
+        self.rest.range.start
+    }
+
+    /// The length of the whole string.
+    pub(crate) fn string_len(&self) -> usize {
+        self.rest.string_len
     }
 
     /// Passes on the next bytes, up to `len_max`. If `visit` is called twice, the last call counts.
@@ -115,7 +132,8 @@ impl StringReader {
         len_max: usize,
         mut visit: impl FnMut(&[u8]) + Send,
     ) -> Result<()> {
-        let range = self.rest.start..self.rest.start + self.rest.len().min(len_max);
+        let start = self.rest.mark_bytes + self.offset();
+        let range = start..start + self.remaining().min(len_max);
         let mut len = None;
         if self.snapshot.page(&self.page)?.is_none() {
             let mut lend = |page: Parts<'_>| {
@@ -131,7 +149,7 @@ impl StringReader {
         if let Some(saved) = self.snapshot.page(&self.page)? {
             len = saved.get(range.clone()).inspect(|bytes| visit(bytes)).map(<[u8]>::len);
         }
-        self.rest.start = range.end;
+        self.rest.range.start += range.len();
         if len == Some(range.len()) { Ok(()) } else { Err(TOO_OLD) }
     }
 }

@@ -22,6 +22,9 @@ use crate::listeners::events::{Event, Subkeys};
 const SEARCHED_PAGES: usize = 8;
 /// Pages that were only read are dropped when they are so many.
 const READ_PAGES_MAX: usize = 16;
+/// Those of a collection up to this size stay, because a command of many elements would read each often.
+const SMALL_COLLECTION_BYTES: usize = 64 << 10;
+const SMALL_COLLECTION_PAGES: usize = 256;
 /// A draft with more buffers, or with a larger head, is not used again.
 const KEPT_BUFFERS_MAX: usize = 320;
 const KEPT_HEAD_BYTES_MAX: usize = 64 << 10;
@@ -392,6 +395,13 @@ impl Draft {
     #[inline]
     pub(crate) fn trim(&mut self) {
         let Some(start) = self.numbers.len().checked_sub(READ_PAGES_MAX) else { return };
+        // Resident pages cost no copy, and must return to their budget.
+        if self.resident.is_none()
+            && self.numbers.len() <= SMALL_COLLECTION_PAGES
+            && self.is_of_small_collection()
+        {
+            return;
+        }
         let is_changed = |index: &usize| self.buffers[*index].change != Change::None;
         if (start..self.numbers.len()).rfind(is_changed).is_none() {
             let kept = (0..start).rfind(is_changed).map_or(0, |last| last + 1);
@@ -407,6 +417,12 @@ impl Draft {
             // A long command pauses, and others must not take the same part of the budget.
             self.resident.iter_mut().for_each(|resident| resident.count());
         }
+    }
+
+    /// Whether each page is read from the engine only once.
+    #[inline]
+    pub(crate) fn is_of_small_collection(&self) -> bool {
+        self.header.paged_bytes() <= SMALL_COLLECTION_BYTES
     }
 
     /// The number of pages, changed or only read.

@@ -28,6 +28,12 @@ impl<'a> Element<'a> {
         Self { key, value, is_outside: false }
     }
 
+    pub(crate) fn encoded_len(self) -> usize {
+        let len_of_number = |number: usize| (number | 1).ilog2() as usize / 7 + 1;
+        let lengths_len = len_of_number(self.key.len()) + len_of_number(self.value.len() * 2);
+        lengths_len + self.key.len() + self.value.len()
+    }
+
     pub(crate) fn encode(self) -> Encoded {
         let value_word = self.value.len() * 2 + usize::from(self.is_outside);
         let lengths_len = 2 + usize::from(value_word >= 0x80);

@@ -1,6 +1,6 @@
 //! BITOP: [`Combination`] combines strings bit by bit.
 
-use super::BitsError;
+use super::{BitsError, vectors};
 
 /// The operations of BITOP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,13 +62,13 @@ impl Combination {
         }
         match self.operation {
             BitOperation::And => {
-                zip(result, source, |a, b| a & b);
+                vectors::combine(result, source, |a, b| a & b);
                 if let Some(beyond) = result.get_mut(source.len()..) {
                     beyond.fill(0);
                 }
             }
-            BitOperation::Or => zip(result, source, |a, b| a | b),
-            BitOperation::Xor => zip(result, source, |a, b| a ^ b),
+            BitOperation::Or => vectors::combine(result, source, |a, b| a | b),
+            BitOperation::Xor => vectors::combine(result, source, |a, b| a ^ b),
             BitOperation::Not => {}
         }
     }
@@ -76,14 +76,6 @@ impl Combination {
     /// The result. It is empty if all sources were.
     pub fn finish(self) -> Vec<u8> {
         self.result.unwrap_or_default()
-    }
-}
-
-/// Combines the common length. The compiler vectorizes this loop.
-#[inline(always)]
-fn zip(result: &mut [u8], source: &[u8], combine: impl Fn(u8, u8) -> u8) {
-    for (a, b) in result.iter_mut().zip(source) {
-        *a = combine(*a, *b);
     }
 }
 

@@ -8,6 +8,7 @@ mod combine;
 mod field;
 mod range;
 mod select;
+mod vectors;
 
 use ferrokit_protocol::integer::parse_integer;
 use ferrokit_protocol::refusal::Refusal;

@@ -5,6 +5,7 @@ use std::ops::Range;
 use ferrokit_engine::{Offset, Span};
 
 use super::BitsError;
+use super::vectors::{first_other, ones};
 
 /// The unit of a range's ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -72,6 +73,19 @@ impl BitRange {
             }
             _ => Some(position_in(len, get, bit, self)),
         }
+    }
+
+    /// The bytes that hold the range in a string of `len` bytes.
+    pub(crate) fn bytes(self, len: usize) -> Range<usize> {
+        self.resolve(len).map_or(0..0, |(start, end)| bytes_of(start, end))
+    }
+
+    /// The same bits of a string of `len` bytes, in a piece of it that begins at byte `offset`. The
+    /// piece must begin among the [bytes](Self::bytes) of the range.
+    pub(crate) fn in_piece(self, len: usize, offset: usize) -> Self {
+        let (start, end) = self.resolve(len).unwrap_or_default();
+        let moved = |bit: u64| bit.saturating_sub(8 * offset as u64).cast_signed();
+        Self { start: moved(start), end: Some(moved(end) - 1), unit: RangeUnit::Bit }
     }
 
     /// The bits of the range in a string of `len` bytes: the first, and the one after the last.
@@ -168,21 +182,6 @@ fn margins(start: u64, end: u64) -> (u8, u8) {
     let before = !(0xff_u8 >> (start % 8));
     let after = if end.is_multiple_of(8) { 0 } else { 0xff_u8 >> (end % 8) };
     (before, after)
-}
-
-fn ones(bytes: &[u8]) -> u64 {
-    let (words, rest) = bytes.as_chunks::<8>();
-    let in_words: u64 =
-        words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones())).sum();
-    in_words + rest.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
-}
-
-/// The first byte that is not `skipped`. Compares whole words.
-fn first_other(bytes: &[u8], skipped: u8) -> Option<usize> {
-    let (words, _) = bytes.as_chunks::<8>();
-    let same = words.iter().take_while(|word| **word == [skipped; 8]).count() * 8;
-    let found = bytes.get(same..)?.iter().position(|byte| *byte != skipped)?;
-    Some(same + found)
 }
 
 /// Returns the span from byte `first` to byte `last`. Negative ones count from the end.

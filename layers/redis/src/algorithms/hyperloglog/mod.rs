@@ -43,6 +43,8 @@ const OUT_OF_DATE: u8 = 1 << 7;
 
 /// The number of registers with each value.
 type Histogram = [u32; 64];
+/// The registers, with a byte for each.
+type Unpacked = [u8; REGISTERS];
 
 /// Why a string cannot be used as a HyperLogLog.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -150,21 +152,20 @@ impl<'a> View<'a> {
         self.encoding == Encoding::Sparse || dense::get(self.registers, index) < rank
     }
 
-    /// Calls `visit` with each register that is not zero, in order.
+    /// Raises each of the `maxima` to at least its register.
     ///
     /// # Errors
     /// [`HyperLogLogError::Corrupted`].
-    fn for_each_register(self, mut visit: impl FnMut(usize, u8)) -> Result<(), HyperLogLogError> {
-        match self.encoding {
-            Encoding::Dense => {
-                let numbers = dense::iter(self.registers).enumerate();
-                numbers
-                    .filter(|(_, number)| *number > 0)
-                    .for_each(|(at, number)| visit(at, number));
-                Ok(())
-            }
-            Encoding::Sparse => sparse::for_each_register(self.registers, visit),
+    fn unpack_into(self, maxima: &mut Unpacked) -> Result<(), HyperLogLogError> {
+        if self.encoding == Encoding::Dense {
+            dense::unpack_into(self.registers, maxima);
+            return Ok(());
         }
+        sparse::for_each_register(self.registers, |index, number| {
+            if let Some(maximum) = maxima.get_mut(index) {
+                *maximum = number.max(*maximum);
+            }
+        })
     }
 
     /// All registers.
@@ -172,13 +173,9 @@ impl<'a> View<'a> {
     /// # Errors
     /// [`HyperLogLogError::Corrupted`].
     pub fn registers(self) -> Result<Vec<u8>, HyperLogLogError> {
-        let mut registers = vec![0; REGISTERS];
-        self.for_each_register(|index, number| {
-            if let Some(register) = registers.get_mut(index) {
-                *register = number;
-            }
-        })?;
-        Ok(registers)
+        let mut registers = [0; REGISTERS];
+        self.unpack_into(&mut registers)?;
+        Ok(registers.to_vec())
     }
 
     /// The runs of sparse registers, in the format of PFDEBUG DECODE.
@@ -240,9 +237,7 @@ impl HyperLogLog {
         result.value.resize(DENSE_BYTES, 0);
         result.value[4] = DENSE;
         result.encoding = Encoding::Dense;
-        for (index, &number) in registers.iter().enumerate() {
-            dense::raise(&mut result.value[HEADER_BYTES..], index, number.min(63));
-        }
+        dense::pack(&registers.map(|number| number.min(63)), &mut result.value[HEADER_BYTES..]);
         result
     }
 
@@ -312,7 +307,7 @@ impl HyperLogLog {
         let (header, registers) = value.split_at_mut(HEADER_BYTES);
         header.copy_from_slice(&self.value[..HEADER_BYTES]);
         header[4] = DENSE;
-        self.view().for_each_register(|index, number| {
+        sparse::for_each_register(&self.value[HEADER_BYTES..], |index, number| {
             dense::raise(registers, index, number);
         })?;
         self.value = value;

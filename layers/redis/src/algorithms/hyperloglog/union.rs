@@ -1,11 +1,14 @@
 //! The union of several HyperLogLogs, for PFMERGE and for PFCOUNT of several keys: [`Union`].
 
-use super::{Encoding, HyperLogLog, HyperLogLogError, REGISTERS, View, estimate};
+use super::{
+    Encoding, HEADER_BYTES, HyperLogLog, HyperLogLogError, REGISTERS, Unpacked, View, dense,
+    estimate,
+};
 
 /// The maximum of each register over several HyperLogLogs.
 #[derive(Debug)]
 pub struct Union {
-    registers: Vec<u8>,
+    registers: Box<Unpacked>,
     has_dense: bool,
 }
 
@@ -18,7 +21,7 @@ impl Default for Union {
 impl Union {
     /// An empty union.
     pub fn new() -> Self {
-        Self { registers: vec![0; REGISTERS], has_dense: false }
+        Self { registers: Box::new([0; REGISTERS]), has_dense: false }
     }
 
     /// Adds a HyperLogLog.
@@ -28,20 +31,12 @@ impl Union {
     pub fn add(&mut self, value: &[u8]) -> Result<(), HyperLogLogError> {
         let view = View::of(value)?;
         self.has_dense |= view.encoding() == Encoding::Dense;
-        view.for_each_register(|index, number| {
-            if let Some(register) = self.registers.get_mut(index) {
-                *register = number.max(*register);
-            }
-        })
+        view.unpack_into(&mut self.registers)
     }
 
     /// Estimates how many distinct elements were added to any of the HyperLogLogs.
     pub fn count(&self) -> u64 {
-        let mut histogram = [0; 64];
-        for number in &self.registers {
-            histogram[usize::from(number & 63)] += 1;
-        }
-        estimate::cardinality(&histogram)
+        estimate::cardinality(&dense::histogram_of(&self.registers))
     }
 
     /// Merges the union into `target`, which becomes dense if any added HyperLogLog is dense.
@@ -56,9 +51,15 @@ impl Union {
         if self.has_dense {
             target.make_dense()?;
         }
-        for (index, &number) in self.registers.iter().enumerate() {
-            if number > 0 {
-                target.raise(index, number, sparse_bytes_max)?;
+        if target.encoding == Encoding::Dense {
+            let mut merged = *self.registers;
+            target.view().unpack_into(&mut merged)?;
+            dense::pack(&merged, &mut target.value[HEADER_BYTES..]);
+        } else {
+            for (index, &number) in self.registers.iter().enumerate() {
+                if number > 0 {
+                    target.raise(index, number, sparse_bytes_max)?;
+                }
             }
         }
         target.invalidate();

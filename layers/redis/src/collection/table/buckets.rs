@@ -41,6 +41,12 @@ pub(super) fn bucket_of(hash: u32, buckets: u32) -> u32 {
     hash & mask_of(hash, buckets)
 }
 
+/// The fewest buckets that are not crowded by the elements of a section.
+pub(super) fn count_for(section: &Section) -> u32 {
+    let buckets = section.weight.div_ceil(BUCKET_BYTES).min(section.count).max(1);
+    u32::try_from(buckets).unwrap_or(u32::MAX)
+}
+
 pub(super) fn are_crowded(section: &Section) -> bool {
     let buckets = section.shape as usize;
     section.weight > buckets * BUCKET_BYTES && section.count > buckets && section.shape < u32::MAX
@@ -51,7 +57,7 @@ pub(super) fn are_sparse(section: &Section) -> bool {
     buckets > 1 && (section.weight < buckets * BUCKET_BYTES / 4 || section.count < buckets / 4)
 }
 
-fn page(bucket: u32) -> PageNumber {
+pub(super) fn page(bucket: u32) -> PageNumber {
     PageNumber(PageKind::Bucket, bucket)
 }
 

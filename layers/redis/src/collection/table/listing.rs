@@ -1,18 +1,19 @@
 //! Lists the elements of a [`Table`]: all, step by step, or at random.
 
-use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 use ferrokit_work::Holding;
+use foldhash::HashSet;
+use smallvec::SmallVec;
 
 use super::Table;
 use super::buckets::{bucket_of, mask_of};
 use super::outside::resolve;
 use crate::collection::Collection;
 use crate::drafts::Place;
-use crate::layout::element::{Element, element_at, elements, len_of_first};
+use crate::layout::element::{Element, element_at, elements};
 use crate::layout::pages::{PageKind, PageNumber};
 
 /// A table that is not empty has an element in a random bucket about one time in five, or more.
@@ -108,11 +109,12 @@ impl Table {
         values: LongValues,
     ) -> Result<Element<'a>> {
         for _ in 0..RANDOM_TRIES_MAX {
+            let random = collection.random();
             // By a random hash, since a bucket that is not split yet has twice the elements.
-            let place = self.bucket(collection, collection.random() as u32).await?;
+            let place = self.bucket(collection, random as u32).await?;
             let bytes = collection.draft.bytes(place);
             if !bytes.is_empty() {
-                let start = len_of_first(collection.random_below(elements(bytes).count()), bytes);
+                let start = start_of_random(bytes, (random >> 32) as u32);
                 let wants_value = |_: &[u8]| values == LongValues::Read;
                 return Ok(resolve(collection, place, start, &wants_value).await?.1);
             }
@@ -154,7 +156,7 @@ impl Table {
             let scan = self.scan_some_values(collection, 0, usize::MAX, &wants_value, &mut select);
             return scan.await.map(drop);
         }
-        let mut seen = HashSet::new();
+        let mut seen = HashSet::default();
         let mut memory = Holding::default();
         while wanted > 0 {
             let element = self.pick(collection, values).await?;
@@ -175,4 +177,12 @@ impl Table {
             }
         }
     }
+}
+
+/// Returns where one of the elements of a page begins. All are equally likely.
+fn start_of_random(bytes: &[u8], random: u32) -> usize {
+    let mut starts = SmallVec::<[usize; 128]>::new();
+    elements(bytes).for_each(|(range, _)| starts.push(range.start));
+    let index = (u64::from(random) * starts.len() as u64) >> 32;
+    starts.get(index as usize).copied().unwrap_or(0)
 }

@@ -6,6 +6,7 @@
 //! overflow pages.
 
 mod buckets;
+mod building;
 mod listing;
 mod outside;
 
@@ -13,6 +14,7 @@ use std::ops::Range;
 
 use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
+use smallvec::SmallVec;
 
 pub(crate) use self::buckets::page_of;
 pub(crate) use self::listing::LongValues;
@@ -21,10 +23,12 @@ use super::Collection;
 use crate::drafts::{Place, UNCOPIED_BYTES_MIN};
 use crate::layout::element::{Element, element_at, elements, find_key};
 use crate::layout::header::{Encoding, Section};
+use crate::layout::keyspaces::PAGES;
 
 /// A table of the [large](Encoding::Large) encoding leaves the head beyond these.
 const HEAD_BYTES_MAX: usize = 8 << 10;
 const HEAD_ELEMENTS_MAX: usize = 128;
+const PREFETCHED_KEYS: usize = 16;
 
 /// The table in the section with this index. A collection has at most one.
 #[derive(Debug, Clone, Copy)]
@@ -84,6 +88,35 @@ impl Table {
         key: &[u8],
     ) -> Result<bool> {
         Ok(self.find(collection, key).await?.1.is_some())
+    }
+
+    /// Comes before the lookup of the key at `index` among `count`. Now and then it announces the
+    /// next buckets to the engine, so that the waits for their memory overlap.
+    #[inline]
+    pub(crate) fn look_ahead<'k>(
+        self,
+        collection: &Collection<'_>,
+        index: usize,
+        count: usize,
+        key_at: impl Fn(usize) -> &'k [u8],
+    ) {
+        if index.is_multiple_of(PREFETCHED_KEYS) && count - index > 1 {
+            let keys: SmallVec<[&[u8]; PREFETCHED_KEYS]> =
+                (index..count).take(PREFETCHED_KEYS).map(key_at).collect();
+            self.prefetch(collection, &keys);
+        }
+    }
+
+    fn prefetch(self, collection: &Collection<'_>, keys: &[&[u8]]) {
+        let header = &collection.draft.header;
+        let buckets = header.sections[self.0].shape;
+        if buckets == 0 || collection.draft.is_of_small_collection() {
+            return;
+        }
+        let page_key = |key: &&[u8]| page_of(key, header.seed, buckets).key(header.id);
+        let pages: SmallVec<[_; PREFETCHED_KEYS]> = keys.iter().map(page_key).collect();
+        let pages: SmallVec<[&[u8]; PREFETCHED_KEYS]> = pages.iter().map(|page| &**page).collect();
+        collection.store().engine().prefetch(PAGES, &pages);
     }
 
     /// Stores a value, and returns whether the key is new.

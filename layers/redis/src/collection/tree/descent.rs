@@ -31,6 +31,8 @@ pub(super) struct Child {
 }
 
 const CHILD_BYTES: usize = 10;
+/// A link whose key is one word.
+const WORD_LINK_BYTES: usize = 2 + 8 + CHILD_BYTES;
 
 impl Child {
     #[inline(always)]
@@ -168,7 +170,10 @@ impl Leaf {
             {
                 choose_from_back(bytes, end, sought)?
             }
-            Seek::Rank(sought) => choose(bytes, 0, self.first_rank, |_, rank| rank > sought)?,
+            Seek::Rank(sought) => {
+                let (start, passed) = pass_earlier_links(bytes, sought - self.first_rank);
+                choose(bytes, start, self.first_rank + passed, |_, rank| rank > sought)?
+            }
             Seek::End => choose_last(bytes, end)?,
         };
         self.first_rank = rank;
@@ -263,11 +268,9 @@ fn choose(
 /// last of them, and the elements before it.
 #[inline]
 fn pass_lower_links(bytes: &[u8], key: &[u8]) -> (usize, usize) {
-    const WORD_LINK_BYTES: usize = 2 + 8 + CHILD_BYTES;
     let (Some(sought), Some((first, link))) = (first_word(key), element_at(bytes, 0)) else {
         return (0, 0);
     };
-    let count_in = |end: &[u8; 8]| (u64::from_le_bytes(*end) >> 16) as usize;
     let mut count = Child::of(link).map_or(0, |child| child.count);
     let mut passed = 0_usize;
     let mut last = bytes;
@@ -288,6 +291,37 @@ fn pass_lower_links(bytes: &[u8], key: &[u8]) -> (usize, usize) {
         last = std::mem::replace(&mut rest, behind);
     }
     (bytes.len() - last.len(), passed)
+}
+
+/// Passes the short links that end before a rank within their node, but never the last link. Returns
+/// their bytes, and the elements below them.
+#[inline]
+fn pass_earlier_links(bytes: &[u8], rank: usize) -> (usize, usize) {
+    let mut passed = 0;
+    let mut rest = bytes;
+    while let [key_len @ ..0x80, value_word, ..] = *rest
+        && usize::from(value_word) == 2 * CHILD_BYTES
+    {
+        // As above, the next link need not wait for the usual length.
+        let split = match key_len {
+            8 => rest.split_at_checked(WORD_LINK_BYTES),
+            _ => rest.split_at_checked(2 + usize::from(key_len) + CHILD_BYTES),
+        };
+        let Some((link, behind @ [_, ..])) = split else { break };
+        let end = passed + link.last_chunk().map_or(0, count_in);
+        if end > rank {
+            break;
+        }
+        passed = end;
+        rest = behind;
+    }
+    (bytes.len() - rest.len(), passed)
+}
+
+/// The count of a link, from its last bytes.
+#[inline(always)]
+fn count_in(end: &[u8; 8]) -> usize {
+    (u64::from_le_bytes(*end) >> 16) as usize
 }
 
 /// Passes the short elements whose first word is below that of `key`. Returns their bytes and their

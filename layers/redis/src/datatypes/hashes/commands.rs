@@ -75,6 +75,7 @@ impl Db<'_> {
         let mut hash = self.read_collection(key, Type::Hash).await?;
         let now = times::now_if_due(&hash);
         for (done, field) in fields.iter().enumerate() {
+            FIELDS.look_ahead(&hash, done, fields.len(), |index| fields[index]);
             match now {
                 Some(now) if Box::pin(times::has_expired(&mut hash, field, now)).await? => {
                     visit(None)

@@ -1,10 +1,9 @@
 //! Unions, intersections and differences of sorted sets. An input may also be a plain set, whose
 //! members have the score 1.
 
-use std::collections::HashMap;
-
 use ferrokit_protocol::refusal::Result;
 use ferrokit_work::Holding;
+use foldhash::HashMap;
 
 use super::{Scored, commit_result, put_in_order};
 use crate::collection::{ADDED_AT_ONCE, Collection, scored};
@@ -107,7 +106,7 @@ async fn unite(
     aggregate: Aggregate,
 ) -> Result<Vec<Scored>> {
     let mut memory = Holding::default();
-    let mut scores = HashMap::<Vec<u8>, f64>::new();
+    let mut scores = HashMap::<Vec<u8>, f64>::default();
     let mut merge = |member: &[u8], score: f64| match scores.get_mut(member) {
         Some(so_far) => *so_far = aggregate.apply(*so_far, score),
         None => {

@@ -14,7 +14,7 @@ use super::{
     put_in_order,
 };
 use crate::collection::End;
-use crate::collection::scored::{self, VisitScored, add_all};
+use crate::collection::scored::{self, VisitScored};
 use crate::datatypes::set_inputs::SetInputs;
 use crate::datatypes::sets::SetOperation;
 use crate::db::Db;
@@ -102,6 +102,7 @@ impl Db<'_> {
     ) -> Result<bool> {
         let mut set = self.read_collection(key, Type::SortedSet).await?;
         for (done, member) in members.iter().enumerate() {
+            scored::SCORES.look_ahead(&set, done, members.len(), |index| members[index]);
             visit(scored::score_of(&mut set, member).await?);
             set.pace(done).await;
         }
@@ -209,14 +210,11 @@ impl Db<'_> {
         mut members: Vec<Scored>,
         event: &'static str,
     ) -> Result<usize> {
-        let lent_bytes = members.len() * size_of::<(&[u8], f64)>();
-        let _memory = Holding::of(bytes_of_members(&members) + lent_bytes)?;
-        // Insertion in ascending order fills each leaf.
+        let _memory = Holding::of(bytes_of_members(&members))?;
         put_in_order(&mut members).await?;
-        let members: Vec<(&[u8], f64)> =
-            members.iter().map(|(member, score)| (member.as_slice(), *score)).collect();
         let mut set = self.replace_collection(key, Type::SortedSet).await?;
-        if add_all(&mut set, &members).await? > 0 {
+        scored::build(&mut set, &members).await?;
+        if !members.is_empty() {
             set.notify(Event::new(EventClass::SORTED_SET, event));
         }
         set.commit().await?;

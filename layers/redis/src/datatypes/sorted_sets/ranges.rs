@@ -1,10 +1,12 @@
 //! Ranges of a sorted set, by rank, score or member. Each is first turned into a range of ranks, so
 //! neither counting nor skipping visits members.
 
-use std::ops::{Bound, Range};
+use std::ops::{Bound, ControlFlow, Range};
 
 use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_work::Holding;
 
+use super::Scored;
 use crate::collection::{ADDED_AT_ONCE, Collection, End, scored};
 use crate::datatypes::lists::ranks_between;
 use crate::layout::value::Type;
@@ -54,8 +56,36 @@ impl<'a> Selection<'a> {
     }
 }
 
-/// Fills a new set with members of another, a few at a time. Returns `false` if that has expired
-/// meanwhile.
+/// Members in their order, with the memory that they take.
+#[derive(Default)]
+struct Copies {
+    members: Vec<Scored>,
+    memory: Holding,
+}
+
+/// Returns the members with these ranks, unless a command may not hold them at once, or they are
+/// longer than the others.
+async fn copy_if_few(source: &mut Collection<'_>, ranks: Range<usize>) -> Result<Option<Copies>> {
+    let mean_bytes = source.stored_bytes().div_ceil(scored::len(source).max(1));
+    let expected_bytes = Holding::bytes_of_copy(mean_bytes).saturating_mul(ranks.len());
+    let mut bytes_left = source.store().bytes_to_hold(expected_bytes);
+    if bytes_left < expected_bytes {
+        return Ok(None);
+    }
+    let mut copies = Copies::default();
+    let mut keep = |member: &[u8], score: f64| {
+        let Some(left) = bytes_left.checked_sub(Holding::bytes_of_copy(member.len())) else {
+            return ControlFlow::Break(());
+        };
+        bytes_left = left;
+        copies.members.push((copies.memory.copy(member), score));
+        ControlFlow::Continue(())
+    };
+    let are_all = scored::visit_while(source, ranks, End::Front, &mut keep).await?;
+    Ok(are_all.then_some(copies))
+}
+
+/// Fills a new set with members of another. Returns `false` if that has expired meanwhile.
 pub(super) async fn copy_range(
     set: &mut Collection<'_>,
     key: &[u8],
@@ -65,6 +95,10 @@ pub(super) async fn copy_range(
     let mut source = set.db().read_collection(key, Type::SortedSet).await?;
     let ranks = ranks_of(&mut source, interval, from).await?;
     let ranks = scored::window(ranks, from, skipped, count_max);
+    if let Some(copies) = copy_if_few(&mut source, ranks.clone()).await? {
+        drop(source);
+        return scored::build(set, &copies.members).await.map(|()| true);
+    }
     drop(source);
     scored::make_room(set, ranks.len(), 0).await?;
     for copied in (0..ranks.len()).step_by(ADDED_AT_ONCE) {

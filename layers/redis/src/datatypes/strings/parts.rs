@@ -4,7 +4,7 @@
 //! A string may be stored behind a [mark](crate::value). So each operation also reads the first
 //! byte, and asks for one byte more than it needs.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use ferrokit_engine::{Edit, Offset, Parts, Span, Update};
 use ferrokit_protocol::refusal::{Refusal, Result};
@@ -20,8 +20,7 @@ use crate::store::LARGE_WRITE_BYTES;
 /// A longer string gets no mark when it is edited. That would move all its bytes, and its encoding
 /// is `raw` anyway.
 const MARKED_BYTES_MAX: usize = 1024;
-/// A search reads so many bytes at first, and this many times as much in each further attempt.
-const FIRST_SEARCHED_BYTES: usize = 1024;
+/// Each attempt of a search reads this many times as much as the one before.
 const SEARCH_GROWTH: usize = 8;
 /// An engine that lengthens a value much may make so many copies of the result.
 const COPIES_OF_GROWN: usize = 3;
@@ -114,25 +113,28 @@ pub(crate) async fn read_string_parts<T: Send>(
     answer
 }
 
-/// Passes ever longer beginnings of a span to `look`, until it has an answer. It must have one
-/// for the whole span. Each attempt reads from the span's start, so it sees one moment.
+/// Passes ever longer beginnings of a span to `look`, with these lengths, until it has an answer.
+/// Each attempt reads from the span's start, so it sees one moment. Only an answer
+/// counts as a read of the key.
 pub(crate) async fn search_string<T: Send>(
     db: &mut Db<'_>,
     key: &[u8],
     span: Span,
+    lens: RangeInclusive<usize>,
     mut look: impl FnMut(StringParts<'_>, Span) -> Option<T> + Send,
-) -> Result<T> {
-    let mut len = FIRST_SEARCHED_BYTES;
-    loop {
+) -> Result<Option<T>> {
+    let mut len = *lens.start();
+    while lens.contains(&len) {
         let spans = [beginning(span, len)];
         let attempt = |string: StringParts<'_>| look(string, spans[0]);
         let (is_there, answer) = peek_string_parts(db, key, &spans, attempt).await?;
-        if let Some(answer) = answer.transpose() {
+        if !matches!(answer, Ok(None)) {
             count_read(db, key, is_there);
             return answer;
         }
         len = len.saturating_mul(SEARCH_GROWTH);
     }
+    Ok(None)
 }
 
 /// Returns whether the key exists, and the answer of `look` or the refusal of another type.

@@ -162,7 +162,8 @@ fn an_expired_field_is_absent_for_every_command_and_no_read_writes() {
         }
         case.run(async |db| set(db, KEY, &slices(&names), Expiry::At(db.now().plus(500))).await)
             .unwrap();
-        case.machine.clock().advance(HOUR);
+        // The timer of an earlier deadline stays until it is due.
+        case.machine.clock().advance(7 * HOUR);
         case.assert_nothing_is_left();
     }
 }

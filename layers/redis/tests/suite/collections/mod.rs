@@ -14,6 +14,7 @@ mod long_elements;
 mod module_values;
 mod paged_strings;
 mod resident_pages;
+mod results;
 mod rings;
 mod shared_drafts;
 mod space;
