@@ -314,6 +314,10 @@ beyond-memory: $(RELEASE_BUILD) ## 30 minutes on three times the data that the s
 careless-tenants: $(RELEASE_BUILD) ## 10 minutes of tenants that ask for too much, beside a quiet one (as root)
 	scripts/careless-tenants --server $(if $(RELEASE_BUILD),$(TARGET)/release/ferrokit-server,$(SERVER))
 
+command-counts: build ## whether a core load takes 5 % more instructions, cache misses or locks than recorded
+	cargo build --locked --release -p ferrokit-server-lite
+	scripts/command-counts --server $(TARGET)/release/ferrokit-server-lite --bench $(TARGET)/debug/ferrokit-bench
+
 guided-build: ## the fastest server, with profile-guided optimization, as target/guided/ferrokit-server
 	scripts/guided-build
 

@@ -66,7 +66,7 @@ impl RunningServer {
     ) -> Result<Self> {
         for attempt in 1.. {
             let port = if subject.product == Product::Ferrokit { 0 } else { free_port()? };
-            let mut command = Command::new(subject.program());
+            let mut command = subject.command();
             command.args(subject.arguments(plan, port, &data_directory(directory)));
             let mut server = Self::spawn(env, &subject.name, command, directory)?;
             server.address.set_port(port);
@@ -347,7 +347,7 @@ fn ask(address: SocketAddr, request: &str, field: &str) -> io::Result<String> {
 }
 
 #[expect(clippy::disallowed_methods, reason = "what another program wrote, not an engine's file")]
-fn read_text(path: &Path) -> io::Result<String> {
+pub(super) fn read_text(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     File::open(path)?.read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())

@@ -1,6 +1,7 @@
 //! [`Subject`]: a server with its command line.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use ferrokit_engine::{Durability, Error, Result};
 use ferrokit_storage::Host;
@@ -32,6 +33,8 @@ pub struct Subject {
     /// Whether durability `os` also syncs the log once a second, where the server can.
     syncs_every_second: bool,
     extra_arguments: Vec<String>,
+    /// The program that runs it, with its arguments. Usually there is none.
+    launcher: Vec<String>,
 }
 
 impl Subject {
@@ -79,6 +82,7 @@ impl Subject {
             engine,
             syncs_every_second: false,
             extra_arguments: Vec::new(),
+            launcher: Vec::new(),
         })
     }
 
@@ -92,6 +96,21 @@ impl Subject {
     /// Another build of the server, with the same settings.
     pub(super) fn with_program(&self, name: &str, program: PathBuf) -> Self {
         Self { name: name.to_owned(), program, ..self.clone() }
+    }
+
+    /// The same server, run by another program in that program's process.
+    pub(super) fn with_launcher(&self, launcher: Vec<String>) -> Self {
+        Self { launcher, ..self.clone() }
+    }
+
+    /// Its command, without its [arguments](Self::arguments).
+    pub(super) fn command(&self) -> Command {
+        let Some((launcher, arguments)) = self.launcher.split_first() else {
+            return Command::new(&self.program);
+        };
+        let mut command = Command::new(launcher);
+        command.args(arguments).arg(&self.program);
+        command
     }
 
     /// Puts arguments before the added ones, which can overrule them.

@@ -1,4 +1,4 @@
-"""Runs the applications on a server, with each durable engine and with a replica."""
+"""Runs the applications on a server, on `hybridlog`, `lsm` and `dash`, and with a replica."""
 
 import contextlib
 import random

@@ -95,6 +95,8 @@ impl LoadArgs {
             "--measure hits is for cache and cache-varied"
         } else if is_cache && (self.measure.is_open_loop() || plan.rate_per_s.is_some()) {
             "its writes wait for its reads, so it has no open loop"
+        } else if self.measure == Measure::Counts && plan.rate_per_s.is_some() {
+            "--measure counts slows the servers down, so it has no --rate"
         } else if self.measure == Measure::Log && plan.durability == Promise::Memory {
             "--durability memory has no log to measure"
         } else {

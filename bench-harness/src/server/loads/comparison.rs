@@ -7,6 +7,7 @@ use ferrokit_engine::{Env, Result};
 use serde::Serialize;
 
 use super::args::LoadArgs;
+use super::callgrind::{Callgrind, SlowClock};
 use super::figures::{Figure, Measure, Sample};
 use super::summary::{Row, Summary, table_of_sizes};
 use super::trial::Trial;
@@ -54,6 +55,16 @@ impl Comparison<'_> {
     /// Runs plans that differ only in the size of their values. Prints a table for each of them and
     /// each figure of the measure, and one of its first figure over the sizes.
     pub(in crate::server) fn run(&self, sweep: &[ServerPlan], json: &mut dyn Write) -> Result<()> {
+        if self.options.measure != Measure::Counts {
+            return self.run_sweep(sweep, json);
+        }
+        let clock = SlowClock::build(self.directory)?;
+        let launch = |subject| Callgrind::launch(subject, &clock);
+        let subjects: Vec<Subject> = self.subjects.iter().map(launch).collect();
+        Comparison { subjects: &subjects, ..*self }.run_sweep(sweep, json)
+    }
+
+    fn run_sweep(&self, sweep: &[ServerPlan], json: &mut dyn Write) -> Result<()> {
         let figures = self.options.measure.figures();
         let mut by_size = Vec::new();
         for plan in sweep {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ferrokit_engine::{Error, ErrorKind, Result};
 use hdrhistogram::Histogram;
 
+use super::callgrind::{Callgrind, Counts};
 use super::comparison::Comparison;
 use super::draws::Draw;
 use super::exchange::Exchange;
@@ -80,6 +81,9 @@ pub(super) struct Contender<'a> {
     /// The server's totals when the count of costs began. It goes on while other servers have their
     /// turns, so work that a server puts off counts too.
     counted_since: Option<Costs>,
+    /// Present if the server runs under it.
+    callgrind: Option<Callgrind>,
+    counts: Counts,
 }
 
 impl<'a> Contender<'a> {
@@ -113,6 +117,8 @@ impl<'a> Contender<'a> {
             seen: Seen::nothing()?,
             spent: Costs::default(),
             counted_since: None,
+            callgrind: (options.measure == Measure::Counts).then(Callgrind::default),
+            counts: Counts::default(),
         })
     }
 
@@ -154,6 +160,9 @@ impl<'a> Contender<'a> {
         }
         if self.counted_since.is_none() {
             self.counted_since = Some(self.totals()?);
+            if let Some(callgrind) = &self.callgrind {
+                callgrind.begin(&self.server)?;
+            }
         }
         self.send_beside_probe(load, fields, draws, rate_per_s)?;
         self.seen.operations += draws.len() as u64;
@@ -220,6 +229,7 @@ impl<'a> Contender<'a> {
     pub(super) fn restart_count(&mut self) -> Result<f64> {
         let seen = std::mem::replace(&mut self.seen, Seen::nothing()?);
         self.spent = Costs::default();
+        self.counts = Counts::default();
         self.counted_since = None;
         Ok(seen.operations as f64 / seen.elapsed.as_secs_f64().max(1e-9))
     }
@@ -249,6 +259,9 @@ impl<'a> Contender<'a> {
 
     fn stop_counting(&mut self) -> Result<()> {
         let Some(since) = self.counted_since.take() else { return Ok(()) };
+        if let Some(callgrind) = &mut self.callgrind {
+            self.counts.add(callgrind.end(&self.server)?);
+        }
         let now = self.totals()?;
         let shrunk = || Error::invalid("bench.server", "its log was cut; take fewer --operations");
         self.spent.log_bytes += now.log_bytes.checked_sub(since.log_bytes).ok_or_else(shrunk)?;
@@ -274,6 +287,7 @@ impl<'a> Contender<'a> {
             measure: options.measure,
             offered_per_s: rate_per_s,
             log_bytes: (options.measure == Measure::Log).then_some(self.spent.log_bytes),
+            counts: self.callgrind.as_ref().map(|_| self.counts),
             ping_latency_ns: Latency::of(&self.seen.ping_ns),
             misses: load.on_miss.map(|_| self.seen.misses),
             keys: options.maxmemory.map(|_| self.control.keys()).transpose()?,

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::callgrind::Counts;
 use crate::measurement::Latency;
 use crate::server::measure::ServerMeasurement;
 
@@ -24,6 +25,8 @@ pub(super) enum Measure {
     Ping,
     /// The share of reads that find their key, for the loads cache and cache-varied.
     Hits,
+    /// Instructions, misses of the instruction cache and locked operations, counted by valgrind.
+    Counts,
 }
 
 impl Measure {
@@ -44,6 +47,7 @@ impl Measure {
             Self::Latency | Self::Checkpoint => &[P999, P50, LONGEST, RATE],
             Self::Ping => &[CPU, PING_P99, PING_LONGEST],
             Self::Hits => &[HITS, KEYS],
+            Self::Counts => &[INSTRUCTIONS, CODE_MISSES, LOCKED],
         }
     }
 }
@@ -63,6 +67,7 @@ pub(in crate::server) struct LoadFigures {
     /// The rate of an open loop.
     pub(super) offered_per_s: Option<f64>,
     pub(super) log_bytes: Option<u64>,
+    pub(super) counts: Option<Counts>,
     pub(super) ping_latency_ns: Option<Latency>,
     pub(super) misses: Option<u64>,
     /// With `--maxmemory`: the keys at the end.
@@ -134,6 +139,27 @@ const KEYS: Figure = Figure {
     sense: Sense::Gain,
     decimals: 0,
     of: |sample| Some(sample.of_load.keys? as f64),
+};
+const INSTRUCTIONS: Figure = Figure {
+    name: "instructions",
+    title: "instructions per operation",
+    sense: Sense::Cost,
+    decimals: 0,
+    of: |sample| Some(sample.of_load.counts?.instructions as f64 / sample.run.operations as f64),
+};
+const CODE_MISSES: Figure = Figure {
+    name: "code_misses",
+    title: "misses of the instruction cache per operation",
+    sense: Sense::Cost,
+    decimals: 1,
+    of: |sample| Some(sample.of_load.counts?.code_misses as f64 / sample.run.operations as f64),
+};
+const LOCKED: Figure = Figure {
+    name: "locked",
+    title: "locked operations per operation",
+    sense: Sense::Cost,
+    decimals: 2,
+    of: |sample| Some(sample.of_load.counts?.locked as f64 / sample.run.operations as f64),
 };
 const P50: Figure = wait("p50_ms", "median wait in ms", |it| millis(it.run.latency_ns.p50));
 const P999: Figure = wait("p999_ms", "p99.9 in ms", |it| millis(it.run.latency_ns.p999));

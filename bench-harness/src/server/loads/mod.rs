@@ -11,10 +11,12 @@
 //! | `load`, `catalog` | what a load consists of; all loads and their groups |
 //! | `draws`, `template`, `reply`, `exchange` | the items of requests; their words; the right replies; all three as a script |
 //! | `contender` | a server in a trial, with its costs |
+//! | `callgrind` | counts of instructions |
 //! | `trial`, `comparison` | one load once; all loads in rounds |
 //! | `figures`, `summary` | measures and their figures; the ratios to the best peer |
 
 mod args;
+mod callgrind;
 mod catalog;
 mod comparison;
 mod contender;
