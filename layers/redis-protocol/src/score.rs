@@ -46,7 +46,7 @@ pub fn push_score(out: &mut Vec<u8>, score: f64) {
     }
 }
 
-/// Appends a fraction that needs no exponent, as most do. The library is several times as fast as `core`.
+/// Appends a fraction that needs no exponent, as most do. The library is faster than `core`.
 fn try_push_plain(out: &mut Vec<u8>, score: f64) -> bool {
     let mut buffer = zmij::Buffer::new();
     let text = buffer.format(score).as_bytes();

@@ -29,8 +29,8 @@ impl<'a> Element<'a> {
     }
 
     pub(crate) fn encoded_len(self) -> usize {
-        let len_of_number = |number: usize| (number | 1).ilog2() as usize / 7 + 1;
-        let lengths_len = len_of_number(self.key.len()) + len_of_number(self.value.len() * 2);
+        let value_word = self.value.len() as u64 * 2;
+        let lengths_len = leb128::len(self.key.len() as u64) + leb128::len(value_word);
         lengths_len + self.key.len() + self.value.len()
     }
 
