@@ -106,6 +106,33 @@ fn each_put_has_its_events_and_its_entry_in_the_slow_log() {
 }
 
 #[test]
+fn a_run_sends_the_events_of_its_puts_in_their_order() {
+    let commands = ["SETEX a 99 1", "SETEX b 99 1", "MSET a 1 b 2", "MSET c 3 a 4"];
+    let events =
+        ["set a", "expire a", "set b", "expire b", "set a", "set b", "set c", "set a", "del c"];
+    // With a feed, the puts claim their keys.
+    for has_feed in [false, true] {
+        let server = TestServer::on("memory:");
+        let mut client = server.client();
+        let mut subscriber = server.client();
+        if has_feed {
+            client.check("CDC.CREATE changes", "+OK\r\n");
+        }
+        subscriber.ask("PSUBSCRIBE __keyspace@0__:?");
+        client.ask("CONFIG SET notify-keyspace-events KA");
+        pipeline(&mut client, &commands.map(str::to_owned));
+        client.ask("DEL c");
+        assert_eq!(counter(&mut client, "batched_commands"), commands.len());
+        for event in events {
+            let message = subscriber.read_value();
+            let [.., channel, name] = message.array() else { panic!("{message:?}") };
+            let channel = channel.text();
+            assert_eq!(format!("{} {}", name.text(), &channel[channel.len() - 1..]), event);
+        }
+    }
+}
+
+#[test]
 fn puts_in_a_run_touch_watches_and_invalidate_caches() {
     let server = TestServer::on("memory:");
     let mut client = server.client();

@@ -146,7 +146,7 @@ impl Db<'_> {
         if is_set && at <= now {
             self.happened(DEL, key);
         } else if is_set {
-            self.expiry_has_changed(Event::generic("expire"), key);
+            self.expiry_has_changed(Event::EXPIRE, key);
         }
         Ok(is_set)
     }

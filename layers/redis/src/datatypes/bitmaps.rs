@@ -169,7 +169,7 @@ impl Db<'_> {
             }
         } else {
             db.put_built_string(destination, &result).await?;
-            db.happened(Event::string("set"), destination);
+            db.happened(Event::SET, destination);
         }
         self.commit(scope).await?;
         Ok(result.len())

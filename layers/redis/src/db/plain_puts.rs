@@ -1,4 +1,4 @@
-//! [`PlainPut`]: a write of a string that reads nothing and sends no event.
+//! [`PlainPut`]: a write of a string that reads nothing.
 //!
 //! Several of them need no claim, because the engine's batch alone makes them atomic. A short MSET
 //! is written this way, and so are the SETs of a pipeline. Only a record needs claims, for the order
@@ -18,7 +18,7 @@ use crate::concurrency::pace::note_bytes;
 use crate::concurrency::stripes::KeyWrite;
 use crate::layout::paged_strings::INLINE_BYTES_MAX;
 use crate::layout::value::encode_string;
-use crate::listeners::events::{EventClass, Interest};
+use crate::listeners::events::{Event, EventClass, Interest};
 use crate::store::Store;
 use crate::write_path::{Batch, Record};
 
@@ -42,22 +42,28 @@ pub struct PlainPut<'a> {
 type KeyWrites<'w> = SmallVec<[KeyWrite<'w>; 8]>;
 
 impl Store {
-    /// Whether the observer would hear of no event of a [`PlainPut`] that `expires` or not. Only a
-    /// claim sends the events of several writers in the order of their writes.
+    /// Whether the observer would hear of no event of a [`PlainPut`] that `expires` or not.
     #[inline]
     pub fn puts_without_events(&self, expires: bool) -> bool {
         let is_told = |class| self.interest().includes(Interest::in_events(class));
         let has_event = is_told(EventClass::STRING)
-            || is_told(EventClass::NEW)
-            || self.tells_of_replacements()
+            || self.tells_of_former_values()
             || expires && is_told(EventClass::GENERIC);
         !has_event
+    }
+
+    /// Whether the events of a put depend on what its key has held. No put is plain then.
+    #[inline]
+    pub fn tells_of_former_values(&self) -> bool {
+        self.interest().includes(Interest::in_events(EventClass::NEW))
+            || self.tells_of_replacements()
     }
 }
 
 impl<'s> Db<'s> {
     /// Stores strings in one batch, in their order. Returns `false`, and writes nothing, if they are
-    /// too many or too long, if they have events or hooks, or if a transaction is in the way.
+    /// too many or too long, if they have hooks or [need a read](Store::tells_of_former_values), or if
+    /// a transaction is in the way.
     ///
     /// # Errors
     /// The engine's errors.
@@ -86,9 +92,24 @@ impl<'s> Db<'s> {
                 store.note_expiry_with_clock(self.keyspace, put.key, at, || *now);
             }
         }
+        self.notify_puts(puts);
         drop(writes);
         puts.iter().for_each(|put| self.modified(put.key));
         Ok(true)
+    }
+
+    /// The caller still holds the keys, so the events of a later transaction come after these.
+    #[inline]
+    fn notify_puts(&mut self, puts: &[PlainPut<'_>]) {
+        if self.store.puts_without_events(true) {
+            return;
+        }
+        for put in puts {
+            self.notify(Event::SET, put.key);
+            if put.expire_at.is_some() {
+                self.notify(Event::EXPIRE, put.key);
+            }
+        }
     }
 
     #[inline]
@@ -146,6 +167,7 @@ impl<'s> Db<'s> {
                 return Ok(false);
             }
             claim.keys().iter().for_each(|name| store.note_access(name.hash));
+            self.notify_puts(puts);
             drop(claim);
             puts.iter().for_each(|put| self.modified(put.key));
             Ok(true)
@@ -198,12 +220,11 @@ impl<'s> Db<'s> {
             && bytes <= PLAIN_BYTES_MAX
             // Each value may gain a mark.
             && bytes + puts.len() <= limits.max_batch_bytes;
-        let expires = puts.iter().any(|put| put.expire_at.is_some());
         // Only a transaction lets an index see all of these writes or none.
         let keys = puts.iter().map(|put| (self.keyspace, put.key));
         is_small
             && self.overlay.is_none()
-            && store.puts_without_events(expires)
+            && !store.tells_of_former_values()
             && !(store.followers().has_any() && store.followers().follow_several(keys))
     }
 }

@@ -125,6 +125,8 @@ impl Event {
     pub const NEW: Self = Self::new(EventClass::NEW, "new");
     /// An absent key was read.
     pub const MISSED: Self = Self::new(EventClass::KEY_MISS, "keymiss");
+    pub(crate) const SET: Self = Self::string("set");
+    pub(crate) const EXPIRE: Self = Self::generic("expire");
 
     /// An event of a class.
     pub const fn new(class: EventClass, name: &'static str) -> Self {

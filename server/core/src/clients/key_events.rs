@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::KeyspaceId;
+use ferrokit_protocol::integer::push_integer;
 use ferrokit_redis::{ClientId, Event, EventClass, Interest, Observer, Store};
 
 use super::pubsub::PubSub;
@@ -23,6 +24,9 @@ const FIELDS_BY_EVENT: u8 = 8;
 const BY_FIELD: u8 = 16;
 /// `V`: to channels named after an event and a key.
 const FIELDS_BY_EVENT_AND_KEY: u8 = 32;
+
+/// What the channel of an event has before its key or name.
+const PREFIX_BYTES_MAX: usize = "__keyspace@4294967295__:".len();
 
 /// Observes the store, publishes events of keys and invalidates caches.
 pub(crate) struct KeyEvents {
@@ -86,15 +90,21 @@ fn interest_of(letter: u8) -> Interest {
 impl Observer for KeyEvents {
     fn event(&self, event: Event, database: KeyspaceId, key: &[u8]) {
         let channels = self.channels.load(Ordering::Relaxed);
-        let database = database.0;
         let name = event.name.as_bytes();
+        let mut channel = Vec::with_capacity(PREFIX_BYTES_MAX + key.len().max(name.len()));
+        let mut publish = |kind: &[u8], topic: &[u8], message: &[u8]| {
+            channel.clear();
+            channel.extend_from_slice(kind);
+            push_integer(&mut channel, database.0.into());
+            channel.extend_from_slice(b"__:");
+            channel.extend_from_slice(topic);
+            self.pubsub.publish(&channel, message);
+        };
         if channels & BY_KEY != 0 {
-            let prefix = format!("__keyspace@{database}__:");
-            self.pubsub.publish(&[prefix.as_bytes(), key].concat(), name);
+            publish(b"__keyspace@", key, name);
         }
         if channels & BY_EVENT != 0 {
-            let prefix = format!("__keyevent@{database}__:");
-            self.pubsub.publish(&[prefix.as_bytes(), name].concat(), key);
+            publish(b"__keyevent@", name, key);
         }
     }
 

@@ -137,10 +137,10 @@ fn is_repeated(request: &Arguments, input: &[u8], bytes: &Range<usize>) -> bool 
     beginning(bytes.end).is_some_and(|next| Some(next) == beginning(bytes.start))
 }
 
-/// Whether no single write needs an eviction, an event or a time of its own.
+/// Whether no single write needs an eviction, a read or a time of its own.
 fn may_put_together(services: &Services) -> bool {
     services.persistence.is_within_data_limit()
-        && services.store().puts_without_events(false)
+        && !services.store().tells_of_former_values()
         && !metering::is_exact_time_asked(services)
 }
 

@@ -123,7 +123,7 @@ impl Db<'_> {
             }
             events[0] = Some(Event::string(event));
             events[1] = match expiry {
-                Expiry::At(_) => Some(Event::generic("expire")),
+                Expiry::At(_) => Some(Event::EXPIRE),
                 Expiry::Remove => old.map(|_| Event::generic("persist")),
                 Expiry::Keep => None,
             };

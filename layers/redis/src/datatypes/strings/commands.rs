@@ -18,8 +18,6 @@ use crate::layout::value::{StringWriter, Value, encode_string};
 use crate::listeners::events::Event;
 use crate::write_path::{Condition, Expiry};
 
-pub(crate) const SET: Event = Event::string("set");
-const EXPIRE: Event = Event::generic("expire");
 const PERSIST: Event = Event::generic("persist");
 const DEL: Event = Event::generic("del");
 
@@ -115,9 +113,9 @@ impl Db<'_> {
         };
         self.put_stored(key, stored, expire_at).await?;
         self.notify_replaced(key, replaced, KeyType::STRING);
-        self.happened(SET, key);
+        self.happened(Event::SET, key);
         if expire_at.is_some() {
-            self.notify(EXPIRE, key);
+            self.notify(Event::EXPIRE, key);
         }
         Ok(())
     }
@@ -198,9 +196,9 @@ impl Db<'_> {
     }
 
     fn notify_set(&mut self, key: &[u8], expiry: Expiry) {
-        self.happened(SET, key);
+        self.happened(Event::SET, key);
         if matches!(expiry, Expiry::At(_)) {
-            self.notify(EXPIRE, key);
+            self.notify(Event::EXPIRE, key);
         }
     }
 
@@ -263,7 +261,7 @@ impl Db<'_> {
                 event = Some(DEL);
                 return Update::Delete;
             }
-            event = Some(if expire_at.is_some() { EXPIRE } else { PERSIST });
+            event = Some(if expire_at.is_some() { Event::EXPIRE } else { PERSIST });
             Update::Put { expire_at }
         };
         self.edit(key, &[Span::ALL], &mut change).await?;
@@ -420,9 +418,9 @@ impl Db<'_> {
             db.notify_replaced(key, replaced, KeyType::STRING);
             // Unlike in SET, Redis sends this event first.
             if matches!(expiry, Expiry::At(_)) {
-                db.notify(Event::generic("expire"), key);
+                db.notify(Event::EXPIRE, key);
             }
-            db.happened(SET, key);
+            db.happened(Event::SET, key);
         }
         self.commit(scope).await?;
         Ok(true)

@@ -196,6 +196,10 @@ impl PubSub {
     /// Sends a message to the subscribers here: those of a shard channel, or those of a channel and
     /// of matching patterns. Returns how many there are.
     pub fn deliver(&self, kind: Kind, name: &[u8], message: &[u8]) -> usize {
+        // Keyspace events are often on while nobody listens. They should take no locks then.
+        if self.bytes.load(Ordering::Relaxed) == 0 {
+            return 0;
+        }
         if kind == Kind::ShardChannel {
             let channel = self.shard_channels.get(name);
             return channel.map_or(0, |it| it.send(&Push::of(&[b"smessage", name, message])));
