@@ -16,12 +16,11 @@ use smallvec::SmallVec;
 
 use super::sections::{FIELDS, MEMBERS};
 use super::table::{Table, page_of};
-use super::{Collection, scored};
+use super::{Collection, pages, scored};
 use crate::concurrency::Boxed;
 use crate::concurrency::claims::Claim;
 use crate::db::Db;
 use crate::drafts::{CombinedWrite, Ending, OpenWrite, Sharing, Size};
-use crate::layout::keyspaces::PAGES;
 use crate::layout::kind::Kind;
 use crate::layout::pages::PageNumber;
 use crate::layout::value::Type;
@@ -75,10 +74,7 @@ impl CombinedWrite {
             resident.prefetch(numbers);
         }
         // The commit needs the engine's copy of a resident page too.
-        let pages: SmallVec<[_; 16]> =
-            numbers.iter().map(|page| page.key(draft.header.id)).collect();
-        let keys: SmallVec<[&[u8]; 16]> = pages.iter().map(|key| &**key).collect();
-        store.engine().prefetch(PAGES, &keys);
+        pages::prefetch(store, &draft.header, numbers);
     }
 
     /// Writes the changes, and sends their notifications in the name of `client`.

@@ -3,13 +3,16 @@
 use ferrokit_engine::{Entry, Error, ErrorKind, Parts, ReadOptions, Span};
 use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::{Refusal, Result};
+use smallvec::SmallVec;
 
 use super::Collection;
 use crate::concurrency::pace::note_bytes;
 use crate::db::ownership::new_collection_id;
 use crate::drafts::{Change, Place};
+use crate::layout::header::Header;
 use crate::layout::keyspaces::PAGES;
 use crate::layout::pages::{PageKind, PageNumber};
+use crate::store::Store;
 
 /// The first bytes of a page.
 pub(super) struct Start {
@@ -22,6 +25,13 @@ pub(super) struct Start {
 pub(super) fn damaged(key: &[u8]) -> Refusal {
     let why = "the collection is damaged, or a newer version has written it";
     Error::new(ErrorKind::Corruption, "collection", why).with_key(key).into()
+}
+
+/// Announces reads of pages to the engine, so that the waits for their memory overlap.
+pub(super) fn prefetch(store: &Store, header: &Header, numbers: &[PageNumber]) {
+    let pages: SmallVec<[_; 16]> = numbers.iter().map(|page| page.key(header.id)).collect();
+    let keys: SmallVec<[&[u8]; 16]> = pages.iter().map(|key| &**key).collect();
+    store.engine().prefetch(PAGES, &keys);
 }
 
 impl Collection<'_> {

@@ -19,11 +19,10 @@ use smallvec::SmallVec;
 pub(crate) use self::buckets::page_of;
 pub(crate) use self::listing::LongValues;
 use self::outside::{Reference, resolve};
-use super::Collection;
+use super::{Collection, pages};
 use crate::drafts::{Place, UNCOPIED_BYTES_MIN};
 use crate::layout::element::{Element, element_at, elements, find_key};
 use crate::layout::header::{Encoding, Section};
-use crate::layout::keyspaces::PAGES;
 
 /// A table of the [large](Encoding::Large) encoding leaves the head beyond these.
 const HEAD_BYTES_MAX: usize = 8 << 10;
@@ -113,10 +112,9 @@ impl Table {
         if buckets == 0 || collection.draft.is_of_small_collection() {
             return;
         }
-        let page_key = |key: &&[u8]| page_of(key, header.seed, buckets).key(header.id);
-        let pages: SmallVec<[_; PREFETCHED_KEYS]> = keys.iter().map(page_key).collect();
-        let pages: SmallVec<[&[u8]; PREFETCHED_KEYS]> = pages.iter().map(|page| &**page).collect();
-        collection.store().engine().prefetch(PAGES, &pages);
+        let numbers: SmallVec<[_; PREFETCHED_KEYS]> =
+            keys.iter().map(|key| page_of(key, header.seed, buckets)).collect();
+        pages::prefetch(collection.store(), header, &numbers);
     }
 
     /// Stores a value, and returns whether the key is new.
