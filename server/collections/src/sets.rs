@@ -269,6 +269,6 @@ async fn intersection_len(cx: &mut Context<'_>) -> Outcome {
         limit = cx.args.at_least(option + 1, 0, "ERR LIMIT can't be negative")?;
     }
     let limit = if limit == 0 { usize::MAX } else { limit };
-    cx.reply.count(cx.db.set_combine(SetOperation::Intersection, keys, limit).await?.len());
+    cx.reply.count(cx.db.set_intersection_len(keys, limit).await?);
     Ok(())
 }

@@ -131,6 +131,24 @@ impl<'a> SetInputs<'a> {
         Ok(members)
     }
 
+    /// Counts the members of an intersection, up to `limit`. It holds only one batch of them.
+    async fn count(&mut self, db: &mut Db<'_>, limit: usize) -> Result<usize> {
+        if let [only] = &self.inputs[..] {
+            return Ok(only.len.min(limit));
+        }
+        loop {
+            let mut count = 0;
+            while count < limit
+                && let Some(batch) = self.next_batch(db, limit - count).await?
+            {
+                count += batch.len();
+            }
+            if !self.restart_if_expired(db).await? {
+                return Ok(count.min(limit));
+            }
+        }
+    }
+
     /// Returns more members of the result, each once. A batch of a union comes from one input, so a
     /// later batch may have its members again.
     pub(crate) async fn next_batch(
@@ -333,6 +351,25 @@ impl Input<'_> {
         }
         Ok(())
     }
+}
+
+/// SINTERCARD or ZINTERCARD, as `kind` says.
+pub(crate) async fn intersection_len(
+    db: &mut Db<'_>,
+    kind: Type,
+    keys: &[&[u8]],
+    limit: usize,
+) -> Result<usize> {
+    let mut scope = db.begin(db.key_set(keys.iter().copied())).await;
+    let mut inside = db.within(&mut scope);
+    let combination = Combination::from(SetOperation::Intersection);
+    let len = match SetInputs::open(&mut inside, kind, &combination, keys).await {
+        Ok(mut inputs) => inputs.count(&mut inside, limit).await,
+        Err(refusal) => Err(refusal),
+    };
+    // The commit sends the notifications of missed keys.
+    db.commit(scope).await?;
+    len
 }
 
 fn mean_bytes_of(members: &[Scored]) -> usize {

@@ -7,7 +7,7 @@ use ferrokit_protocol::refusal::Result;
 use ferrokit_work::Holding;
 use foldhash::HashSet;
 
-use super::set_inputs::{SetInputs, TABLE_BYTES_PER_MEMBER};
+use super::set_inputs::{SetInputs, TABLE_BYTES_PER_MEMBER, intersection_len};
 use super::sorted_sets::Combination;
 use crate::collection::sections::MEMBERS;
 use crate::collection::{ADDED_AT_ONCE, Collection};
@@ -155,6 +155,11 @@ impl Db<'_> {
         // The commit sends the notifications of missed keys.
         self.commit(scope).await?;
         members
+    }
+
+    /// SINTERCARD: counts up to `limit`. A limit of 0 only checks the types of the keys.
+    pub async fn set_intersection_len(&mut self, keys: &[&[u8]], limit: usize) -> Result<usize> {
+        intersection_len(self, Type::Set, keys, limit).await
     }
 
     /// SUNIONSTORE, SINTERSTORE and SDIFFSTORE: replaces `destination`, and returns its size.

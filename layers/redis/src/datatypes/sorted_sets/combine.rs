@@ -66,15 +66,12 @@ pub(super) async fn combine_atomically(
     combination: &Combination,
     scores: InputScores,
     keys: &[&[u8]],
-    enough: usize,
 ) -> Result<Vec<Scored>> {
     let locked = db.key_set(keys.iter().copied());
     let mut scope = db.begin(locked).await;
     let mut inside = db.within(&mut scope);
     let members = match SetInputs::open(&mut inside, Type::SortedSet, combination, keys).await {
-        Ok(inputs) => {
-            combine(&mut inside, combination, &mut inputs.scored_by(scores), enough).await
-        }
+        Ok(inputs) => combine(&mut inside, combination, &mut inputs.scored_by(scores)).await,
         Err(refusal) => Err(refusal),
     };
     // The commit sends the notifications of missed keys.
@@ -82,17 +79,16 @@ pub(super) async fn combine_atomically(
     members
 }
 
-/// Returns the whole result. It may stop when it has `enough` members.
+/// Returns the whole result.
 pub(super) async fn combine(
     db: &mut Db<'_>,
     combination: &Combination,
     inputs: &mut SetInputs<'_>,
-    enough: usize,
 ) -> Result<Vec<Scored>> {
     loop {
         let members = match combination.operation {
             SetOperation::Union => unite(db, inputs, combination.aggregate).await?,
-            _ => inputs.collect(db, enough).await?,
+            _ => inputs.collect(db, usize::MAX).await?,
         };
         if !inputs.restart_if_expired(db).await? {
             return Ok(members);

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::collection::End;
 use crate::collection::scored::{self, VisitScored};
-use crate::datatypes::set_inputs::SetInputs;
+use crate::datatypes::set_inputs::{SetInputs, intersection_len};
 use crate::datatypes::sets::SetOperation;
 use crate::db::Db;
 use crate::layout::value::Type;
@@ -297,7 +297,7 @@ impl Db<'_> {
         scores: InputScores,
         keys: &[&[u8]],
     ) -> Result<Vec<Scored>> {
-        let mut members = combine_atomically(self, combination, scores, keys, usize::MAX).await?;
+        let mut members = combine_atomically(self, combination, scores, keys).await?;
         let _memory = Holding::of(bytes_of_members(&members))?;
         put_in_order(&mut members).await?;
         Ok(members)
@@ -309,10 +309,7 @@ impl Db<'_> {
         keys: &[&[u8]],
         limit: usize,
     ) -> Result<usize> {
-        let combination = Combination::from(SetOperation::Intersection);
-        let members =
-            combine_atomically(self, &combination, InputScores::Stored, keys, limit).await?;
-        Ok(members.len().min(limit))
+        intersection_len(self, Type::SortedSet, keys, limit).await
     }
 
     /// ZUNIONSTORE, ZINTERSTORE and ZDIFFSTORE: replaces `destination`, and returns its size.
@@ -344,7 +341,7 @@ impl Db<'_> {
             SetOperation::Difference => "zdiffstore",
         };
         let len = if inputs.fits_in_memory() {
-            let members = combine(&mut db, combination, &mut inputs, usize::MAX).await?;
+            let members = combine(&mut db, combination, &mut inputs).await?;
             // From here on, the members have a reservation of their own.
             drop(inputs);
             db.store_sorted_set(destination, members, event).await?

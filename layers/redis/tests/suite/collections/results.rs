@@ -129,3 +129,31 @@ fn an_intersection_needs_a_member_in_each_input() {
         })
         .unwrap();
 }
+
+#[test]
+fn an_intersection_is_counted_up_to_its_limit() {
+    let multiples = |step: usize| -> Model {
+        (0..12_000).step_by(step).map(|number| (number.to_string().into_bytes(), 1.0)).collect()
+    };
+    Case::open("memory:", SimMachine::new(1))
+        .run(async |db| {
+            store(db, b"s2", b"z2", &multiples(2)).await;
+            store(db, b"s3", b"z3", &multiples(3)).await;
+            // The middle limit takes several batches.
+            for limit in [0, 1, 1500, usize::MAX] {
+                for (sets, sorted_sets, len) in [
+                    (&[&b"s2"[..]][..], &[&b"z2"[..]][..], 6000),
+                    (&[b"absent"], &[b"absent"], 0),
+                    (&[b"s2", b"s3"], &[b"z2", b"s3"], 2000),
+                    (&[b"s2", b"absent"], &[b"absent", b"z3"], 0),
+                ] {
+                    let len = limit.min(len);
+                    assert_eq!(db.set_intersection_len(sets, limit).await?, len);
+                    assert_eq!(db.sorted_set_intersection_len(sorted_sets, limit).await?, len);
+                }
+            }
+            assert!(db.set_intersection_len(&[b"z2"], 1).await.is_err());
+            Ok(())
+        })
+        .unwrap();
+}
