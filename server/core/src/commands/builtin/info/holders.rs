@@ -13,15 +13,24 @@ use crate::system::process::ProcessMemory;
 /// The beginning of their fields.
 pub(crate) const HOLDER_PREFIX: &str = "mem_held_by_";
 
-pub(super) fn write(server: &Services, process: ProcessMemory, out: &mut Text) {
-    let holders = holders(server, process);
+pub(super) fn write(
+    server: &Services,
+    process: ProcessMemory,
+    allocator: AllocatorUsage,
+    out: &mut Text,
+) {
+    let holders = holders(server, process, allocator);
     out.field("mem_held", holders.values().sum::<u64>());
     for (name, bytes) in holders {
         out.field(&format!("{HOLDER_PREFIX}{name}"), bytes);
     }
 }
 
-fn holders(server: &Services, process: ProcessMemory) -> BTreeMap<&'static str, u64> {
+fn holders(
+    server: &Services,
+    process: ProcessMemory,
+    allocator: AllocatorUsage,
+) -> BTreeMap<&'static str, u64> {
     let mut holders = BTreeMap::new();
     let mut add = |name, bytes| *holders.entry(name).or_default() += bytes;
     let tenants = server.awake_tenants.all();
@@ -34,7 +43,7 @@ fn holders(server: &Services, process: ProcessMemory) -> BTreeMap<&'static str, 
     add("requests", server.request_memory.reserved() as u64);
     add("program", server.persistence.startup_bytes());
     let named: u64 = holders.values().sum();
-    let AllocatorUsage { allocated, active, .. } = AllocatorUsage::of(process);
+    let AllocatorUsage { allocated, active, .. } = allocator;
     let mapped = mapped_by_engine(server);
     // An engine without maps of its own gets what no other holder has, as the data does in Redis.
     holders.insert("engine", mapped.unwrap_or(allocated.saturating_sub(named)));

@@ -121,7 +121,7 @@ pub(super) fn memory(cx: &Context<'_>, out: &mut Text) {
     out.field("mem_resident_pages", cx.services.store().resident_bytes());
     requests(cx, out);
     if cx.services.tenancy.is_none() {
-        super::holders::write(cx.services, memory, out);
+        super::holders::write(cx.services, memory, of_allocator, out);
     }
     out.field("mem_allocator", allocator::name());
     // Databases are emptied in constant time, and keys are freed where they are removed.
