@@ -87,6 +87,8 @@ enum Command {
     RedisReplica(crate::server::redis_replica::RedisReplicaArgs),
     /// Measure the jobs of BullMQ and Celery, beside Redis and Valkey.
     Jobs(crate::server::jobs::JobArgs),
+    /// Run Redis' own benchmarks with memtier, beside Redis and Valkey.
+    Specification(crate::server::specification::SpecificationArgs),
     /// Measure graphs, beside FalkorDB.
     Graphs(crate::server::graphs::GraphArgs),
     /// Measure FT.HYBRID, and the wait for an index after a crash.
@@ -267,6 +269,7 @@ pub fn main_with_transactions(adapters: &[Adapter], peers: &[TransactionAdapter]
         Command::Cluster(arguments) => arguments.run(),
         Command::RedisReplica(arguments) => arguments.run(),
         Command::Jobs(arguments) => arguments.run(),
+        Command::Specification(arguments) => arguments.run(),
         Command::Graphs(arguments) => arguments.run(),
         Command::Search(arguments) => arguments.run(),
         Command::Capacity(arguments) => arguments.run(),

@@ -796,6 +796,29 @@ fn each_job_must_run_exactly_once() {
     }
 }
 
+/// A shell script takes the place of memtier.
+#[test]
+fn a_benchmark_of_redis_is_measured_left_out_or_reported() {
+    let line = "specification --suites tests/support/suites --memtier tests/support/fake_memtier \
+                --peers none --rounds 2";
+    for (only, is_well) in [("filled,dataset", true), ("filled,refused,dataset", false)] {
+        let mut bench = Bench::of_command("specification", &format!("{line} --only {only}"));
+        let (output, lines) = bench.run_with(&ferrokit_server());
+        let errors = String::from_utf8_lossy(&output.stderr);
+        if errors.contains("needs a network namespace") {
+            return ferrokit_testing::skip("no network namespace can be made");
+        }
+        let figures = Vec::from_iter(of(&lines, "figure").iter().map(|it| it["figure"].clone()));
+        let rate = "filled, ops/cpu-s";
+        let mean = "geometric mean of 1 benchmarks, ops/cpu-s";
+        assert_eq!(figures, [rate, rate, mean, mean], "{errors}");
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(text.contains("left out: with-dataset: it needs a download"), "{text}");
+        assert_eq!(output.status.success(), is_well, "{errors}");
+        assert_eq!(errors.contains("1 requests got an error"), !is_well, "{errors}");
+    }
+}
+
 #[test]
 fn an_option_without_an_effect_is_refused() {
     for line in [
@@ -808,6 +831,7 @@ fn an_option_without_an_effect_is_refused() {
         "regions --parts metadata --settle-time 1000",
         "regions --baseline-server old",
         "search --parts hybrid --rest 1",
+        "specification --suites none --seed 1",
         "tenants --parts idle --baseline-server old",
     ] {
         Bench::of_command("no-effect", line).fails("has no effect");

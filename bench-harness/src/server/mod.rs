@@ -12,7 +12,7 @@
 //! | `script`, `requests`, `check` | requests generated before the run; the check of the replies |
 //! | [`protocol`], `resp`, `memcached` | the wire protocols |
 //! | `loads` | commands on all of Redis' types, with servers that take turns |
-//! | `modules`, `production`, `cluster`, `redis_replica`, `jobs`, `graphs`, `search`, `tenants`, `regions`, `capacity` | the commands of these names |
+//! | `modules`, `production`, `cluster`, `redis_replica`, `jobs`, `specification`, `graphs`, `search`, `tenants`, `regions`, `capacity` | the commands of these names |
 //! | `testbed` | the servers and the checked requests that those share |
 //! | `network` | a network namespace, and a link with a delay |
 //! | `grpc` | the node, etcd and their baselines |
@@ -59,6 +59,7 @@ pub mod running;
 mod script;
 pub(crate) mod search;
 mod socket;
+pub(crate) mod specification;
 pub mod stop;
 pub mod subject;
 pub(crate) mod tenants;
