@@ -110,7 +110,6 @@ fn a_run_sends_the_events_of_its_puts_in_their_order() {
     let commands = ["SETEX a 99 1", "SETEX b 99 1", "MSET a 1 b 2", "MSET c 3 a 4"];
     let events =
         ["set a", "expire a", "set b", "expire b", "set a", "set b", "set c", "set a", "del c"];
-    // With a feed, the puts claim their keys.
     for has_feed in [false, true] {
         let server = TestServer::on("memory:");
         let mut client = server.client();

@@ -138,7 +138,7 @@ impl Db<'_> {
         Ok(is_member)
     }
 
-    /// SUNION, SINTER, SINTERCARD and SDIFF: returns up to `limit` members.
+    /// SUNION, SINTER and SDIFF: returns up to `limit` members.
     pub async fn set_combine(
         &mut self,
         operation: SetOperation,

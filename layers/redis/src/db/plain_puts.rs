@@ -1,8 +1,8 @@
 //! [`PlainPut`]: a write of a string that reads nothing.
 //!
 //! Several of them need no claim, because the engine's batch alone makes them atomic. A short MSET
-//! is written this way, and so are the SETs of a pipeline. Only a record needs claims, for the order
-//! of each key's writes.
+//! is written this way, and so are the SETs of a pipeline. Only records and events need claims, for
+//! the order of each key's writes.
 
 use std::cell::LazyCell;
 
@@ -42,7 +42,8 @@ pub struct PlainPut<'a> {
 type KeyWrites<'w> = SmallVec<[KeyWrite<'w>; 8]>;
 
 impl Store {
-    /// Whether the observer would hear of no event of a [`PlainPut`] that `expires` or not.
+    /// Whether the observer would hear of no event of a [`PlainPut`] that `expires` or not. Only a
+    /// claim sends the events of several writers in the order of their writes.
     #[inline]
     pub fn puts_without_events(&self, expires: bool) -> bool {
         let is_told = |class| self.interest().includes(Interest::in_events(class));
@@ -72,7 +73,8 @@ impl<'s> Db<'s> {
         if !self.are_plain(puts) {
             return Ok(false);
         }
-        if self.records_any(puts) {
+        let expires = puts.iter().any(|put| put.expire_at.is_some());
+        if !store.puts_without_events(expires) || self.records_any(puts) {
             return self.claim_and_put(puts).await;
         }
         let Some(mut writes) = self.begin_plain_writes(puts) else { return Ok(false) };
@@ -92,24 +94,9 @@ impl<'s> Db<'s> {
                 store.note_expiry_with_clock(self.keyspace, put.key, at, || *now);
             }
         }
-        self.notify_puts(puts);
         drop(writes);
         puts.iter().for_each(|put| self.modified(put.key));
         Ok(true)
-    }
-
-    /// The caller still holds the keys, so the events of a later transaction come after these.
-    #[inline]
-    fn notify_puts(&mut self, puts: &[PlainPut<'_>]) {
-        if self.store.puts_without_events(true) {
-            return;
-        }
-        for put in puts {
-            self.notify(Event::SET, put.key);
-            if put.expire_at.is_some() {
-                self.notify(Event::EXPIRE, put.key);
-            }
-        }
     }
 
     #[inline]
@@ -167,7 +154,12 @@ impl<'s> Db<'s> {
                 return Ok(false);
             }
             claim.keys().iter().for_each(|name| store.note_access(name.hash));
-            self.notify_puts(puts);
+            for put in puts {
+                self.notify(Event::SET, put.key);
+                if put.expire_at.is_some() {
+                    self.notify(Event::EXPIRE, put.key);
+                }
+            }
             drop(claim);
             puts.iter().for_each(|put| self.modified(put.key));
             Ok(true)
