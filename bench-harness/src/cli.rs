@@ -87,7 +87,7 @@ enum Command {
     RedisReplica(crate::server::redis_replica::RedisReplicaArgs),
     /// Measure the jobs of BullMQ and Celery, beside Redis and Valkey.
     Jobs(crate::server::jobs::JobArgs),
-    /// Run Redis' own benchmarks with memtier, beside Redis and Valkey.
+    /// Run Redis' own benchmarks with memtier, beside Redis.
     Specification(crate::server::specification::SpecificationArgs),
     /// Measure graphs, beside FalkorDB.
     Graphs(crate::server::graphs::GraphArgs),

@@ -7,13 +7,12 @@ use ferrokit_engine::{Error, Result};
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::scaling::{Run, Scale, number};
 use crate::server::running::read_text;
 
 const MEMTIER: &str = "memtier_benchmark";
-/// All servers keep a log that is synced every second, and take no snapshots.
-const FIXED_PARAMETERS: [&str; 2] = ["save", "appendonly"];
 
-/// Its parts, in the order in which they run.
+/// Its parts, scaled down, in the order in which they run.
 pub(super) struct Benchmark {
     /// A `CONFIG SET` for each parameter.
     pub(super) settings: Vec<Vec<String>>,
@@ -51,17 +50,15 @@ struct Tool {
     arguments: String,
 }
 
-/// The benchmarks for memtier in a folder, in the order of their names.
+/// The benchmarks in a folder, in the order of their names.
 pub(super) fn list(folder: &Path) -> Result<Vec<(String, PathBuf)>> {
     let failed = |error| Error::io("bench.specification", error).with_file(&shown(folder));
     let mut files = Vec::new();
     for entry in std::fs::read_dir(folder).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
         let file_name = path.file_name().and_then(|it| it.to_str()).unwrap_or_default();
-        let name =
-            file_name.strip_prefix("memtier_benchmark-").and_then(|it| it.strip_suffix(".yml"));
-        if let Some(name) = name {
-            files.push((name.to_owned(), path.clone()));
+        if let Some(name) = file_name.strip_suffix(".yml").filter(|name| *name != "defaults") {
+            files.push((name.trim_start_matches("memtier_benchmark-").to_owned(), path.clone()));
         }
     }
     files.sort_unstable();
@@ -69,13 +66,14 @@ pub(super) fn list(folder: &Path) -> Result<Vec<(String, PathBuf)>> {
 }
 
 impl Benchmark {
-    /// The inner error says why a valid file cannot be run.
-    pub(super) fn read(path: &Path) -> Result<Result<Self, &'static str>> {
+    /// It gets up to `size_max` keys or elements. The inner error says why a valid file cannot run.
+    pub(super) fn read(path: &Path, size_max: u64) -> Result<Result<Self, &'static str>> {
         let text = read_text(path).map_err(|error| Error::io("bench.specification", error));
-        text.and_then(|text| Self::parse(&text)).map_err(|error| error.with_file(&shown(path)))
+        text.and_then(|text| Self::parse(&text, size_max))
+            .map_err(|error| error.with_file(&shown(path)))
     }
 
-    fn parse(text: &str) -> Result<Result<Self, &'static str>> {
+    fn parse(text: &str, size_max: u64) -> Result<Result<Self, &'static str>> {
         let mut options = serde_saphyr::Options::default();
         // Some files list 100,000 commands, and `y` or `n` may be a member there.
         options.budget = None;
@@ -92,23 +90,46 @@ impl Benchmark {
         if !topologies.iter().any(|it| it == "oss-standalone") {
             return Ok(Err("it needs replicas, shards or further threads"));
         }
-        let parameters = dbconfig.parameters.iter();
-        let settings = parameters
-            .filter(|(name, _)| !FIXED_PARAMETERS.contains(&name.as_str()))
-            .map(|(name, value)| vec!["CONFIG".into(), "SET".into(), name.clone(), word(value)]);
+        let load = Run::parse(&split(&client.arguments)?)?;
+        if load.limits_its_rate() {
+            return Ok(Err("it measures latency at a fixed rate"));
+        }
+        let preload =
+            dbconfig.preload_tool.map(|it| Run::parse(&split(&it.arguments)?)).transpose()?;
         let mut commands = match &dbconfig.init_commands {
             Value::Null => Vec::new(),
             Value::Array(commands) => commands.iter().map(command).collect::<Result<_>>()?,
             line => vec![command(line)?],
         };
         commands.extend(dbconfig.init_lua.map(|script| vec!["EVAL".into(), script, "0".into()]));
+        let size = match &preload {
+            Some(preload) => preload.requests(),
+            None if commands.is_empty() => load.keys(),
+            // What commands have created keeps its size.
+            None => size_max,
+        };
+        let scale = Scale::new(size, size_max);
         Ok(Ok(Self {
-            settings: settings.collect(),
-            preload: dbconfig.preload_tool.map(|it| split(&it.arguments)).transpose()?,
+            settings: settings(&dbconfig.parameters, scale)?,
+            preload: preload.map(|run| scale.preload(&run)),
             commands,
-            load: split(&client.arguments)?,
+            load: scale.load(&load),
         }))
     }
+}
+
+fn settings(parameters: &BTreeMap<String, Value>, scale: Scale) -> Result<Vec<Vec<String>>> {
+    let mut commands = Vec::new();
+    for (name, value) in parameters {
+        let value = match name.as_str() {
+            // All servers keep a log that is synced every second, and take no snapshots.
+            "save" | "appendonly" => continue,
+            "maxmemory" => scale.apply(number(&word(value))?).to_string(),
+            _ => word(value),
+        };
+        commands.push(vec!["CONFIG".into(), "SET".into(), name.clone(), value]);
+    }
+    Ok(commands)
 }
 
 fn command(value: &Value) -> Result<Vec<String>> {
@@ -152,17 +173,29 @@ dbconfig:
   configuration-parameters: {save: '\"\"', maxmemory: 1024, activerehashing: 'no'}
   init_commands: ['SET a \"b c\"', [SADD, s, 7, n]]
   init_lua: return 1";
-        let benchmark = Benchmark::parse(&format!("{database}{CLIENT}")).unwrap().unwrap();
+        let benchmark = Benchmark::parse(&format!("{database}{CLIENT}"), 9).unwrap().unwrap();
         let joined = |all: &[Vec<String>]| Vec::from_iter(all.iter().map(|it| it.join("|")));
         let settings = ["CONFIG|SET|activerehashing|no", "CONFIG|SET|maxmemory|1024"];
         assert_eq!(joined(&benchmark.settings), settings);
         assert_eq!(joined(&benchmark.commands), ["SET|a|b c", "SADD|s|7|n", "EVAL|return 1|0"]);
-        assert_eq!(benchmark.load, ["--command=GET a", "-c", "2"]);
+        assert_eq!(benchmark.load[..4], ["--command", "GET a", "--key-maximum", "10000000"]);
+    }
+
+    #[test]
+    fn the_preload_sets_the_scale_of_the_load_and_of_the_memory() {
+        let database = "
+dbconfig:
+  configuration-parameters: {maxmemory: 9000}
+  preload_tool: {tool: memtier_benchmark, arguments: --key-maximum 5000000 -n 500 -c 1 -t 2}";
+        let benchmark = Benchmark::parse(&format!("{database}{CLIENT}"), 10).unwrap().unwrap();
+        assert_eq!(benchmark.settings[0][3], "90");
+        assert_eq!(benchmark.preload.unwrap()[..2], ["--key-maximum", "50000"]);
+        assert_eq!(benchmark.load[2..4], ["--key-maximum", "100000"]);
     }
 
     #[test]
     fn a_file_that_needs_more_is_told_from_a_wrong_one() {
-        let parse = |database: &str| Benchmark::parse(&format!("dbconfig: {database}{CLIENT}"));
+        let parse = |database: &str| Benchmark::parse(&format!("dbconfig: {database}{CLIENT}"), 9);
         assert_eq!(parse("{dataset: x.rdb}").unwrap().err(), Some("it needs a download"));
         assert!(parse("{init_commands: 'SET \"a'}").is_err());
         assert!(parse("7").is_err());

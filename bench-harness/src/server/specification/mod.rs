@@ -3,10 +3,12 @@
 //! | module | subject |
 //! |---|---|
 //! | `benchmark` | a file of the specification |
+//! | `scaling` | how it is made smaller |
 //! | `memtier` | the client that those files are written for |
 
 mod benchmark;
 mod memtier;
+mod scaling;
 
 use std::path::PathBuf;
 
@@ -23,8 +25,8 @@ use super::product::Product;
 use super::testbed::{ENGINE, Instance, NO_REWRITES, Program, Testbed, TestbedArgs};
 use crate::contest::{cpu_rate_of, failure};
 
-/// The most keys, or elements of one key, that a benchmark gets at scale 1.
-const KEYS: usize = 100_000;
+/// The most keys or elements that a benchmark gets at scale 1.
+const SIZE_MAX: usize = 100_000;
 
 #[derive(Debug, Args)]
 pub(crate) struct SpecificationArgs {
@@ -52,7 +54,7 @@ enum Ending {
     Measured,
     /// It does not fit this command, or a peer cannot run it.
     LeftOut(String),
-    /// Only ferrokit cannot run it.
+    /// Only ferrokit cannot run it, or its process has ended.
     Failed(Error),
 }
 
@@ -66,13 +68,17 @@ impl SpecificationArgs {
         // A foreign file may name any host.
         isolate()?;
         let name = "Redis' benchmarks";
-        let testbed = Testbed::new(&self.testbed, name, &["redis", "valkey"], &self.engine)?;
+        let testbed = Testbed::new(&self.testbed, name, &["redis"], &self.engine)?;
         let contest = &testbed.contest;
-        let memtier = Memtier { contest, program, keys: contest.scaled(KEYS) as u64 };
+        let memtier = Memtier { contest, program };
+        // A wrong file should not end the run after an hour.
+        let read =
+            |(_, path): &(_, PathBuf)| Benchmark::read(path, contest.scaled(SIZE_MAX) as u64);
+        let benchmarks = files.iter().map(read).collect::<Result<Vec<_>>>()?;
         let mut figures = Vec::new();
         let mut failures = Vec::new();
-        for (name, path) in &files {
-            let ending = match Benchmark::read(path)? {
+        for ((name, _), benchmark) in files.iter().zip(benchmarks) {
+            let ending = match benchmark {
                 Ok(benchmark) => measure(&testbed, &memtier, name, &benchmark)?,
                 Err(why) => Ending::LeftOut(why.to_owned()),
             };
@@ -135,7 +141,11 @@ fn measure(
             Err(error) if is_peer => {
                 return Ok(Ending::LeftOut(format!("{} cannot run it: {error}", program.name)));
             }
-            Err(error) => own_failure = Some(error),
+            Err(error) => match server.check_alive() {
+                Ok(()) => own_failure = Some(error),
+                // No failure of the peer excuses that.
+                Err(end) => return Ok(Ending::Failed(end)),
+            },
         }
     }
     if let Some(error) = own_failure {
@@ -155,13 +165,13 @@ fn rate_on(
     let mut control = server.control()?;
     send_all(&mut control, &benchmark.settings)?;
     if let Some(arguments) = &benchmark.preload {
-        memtier.preload(server.address, arguments)?;
+        memtier.run(server.address, arguments)?;
     }
     send_all(&mut control, &benchmark.commands)?;
     server.rest()?;
     let mut requests = 0;
     let cpu_s = testbed.cost(std::slice::from_ref(server), &mut || {
-        requests = memtier.burst(server.address, &benchmark.load)?;
+        requests = memtier.run(server.address, &benchmark.load)?;
         Ok(())
     })?;
     // memtier counts them as answers.
