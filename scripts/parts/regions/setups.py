@@ -52,7 +52,7 @@ def point_in_time(world: World) -> None:
     eu.primary.options = [*eu.primary.options, "--engine", f"lsm:{world.work / 'member'}"]
     eu.start()
     eu.ask("INCR", "counter")
-    eu.ask("ATTACH")
+    eu.ask("ATTACH", "FORCE")
     wait_until_equal(eu, us)
     expect_everywhere([eu, us], ["MGET", "deleted", "counter"], [None, b"3"])
     with serving(world.program, world.work / "past", "--engine", "lsm:../plain", "--region", "no") as past:

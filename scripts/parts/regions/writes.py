@@ -79,7 +79,7 @@ def write_after_backup(us: Region) -> None:
 
 def check_restored(eu: Region, us: Region) -> None:
     eu.ask("INCRBY", "counter", 10)
-    eu.ask("ATTACH")
+    eu.ask("ATTACH", "FORCE")
     wait_until_equal(eu, us)
     expect_everywhere([eu, us], ["GET", "deleted"], None)
     expect_everywhere([eu, us], ["GET", "counter"], b"16")

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use ferrokit_engine::{Error, Result};
+use ferrokit_engine::{Error, Result, UnixMillis};
 use ferrokit_redis::{Refusal, Store};
 use ferrokit_server_core::clients::address::Address;
 use ferrokit_server_core::commands::Services;
@@ -86,6 +86,17 @@ impl Feature for Regions {
         };
         let is_linked = ferrokit_regions::is_linked(store, &options.name).await?;
         Ok(Vec::from_iter(is_linked.then(|| format!("the region '{}'", options.name))))
+    }
+
+    async fn check_copy(&self, _: &Services, since: UnixMillis) -> Result<(), Refusal> {
+        let Some(open) = self.open.load_full() else { return Ok(()) };
+        let mut choices = "ATTACH FORCE lets its changes win; to give them up, restore the copy \
+                           again, and attach it before it gets clients or a lower maxmemory"
+            .to_owned();
+        if self.gate.is_some() {
+            choices.push_str("; shards without such changes are attached now");
+        }
+        open.region.check_unchanged_since(since, choices).await
     }
 
     fn unreadiness(&self) -> Option<&'static str> {

@@ -31,6 +31,8 @@ pub enum LineageRecord {
     Tick,
     /// Why the data must not act as their original, or nothing.
     Detachment,
+    /// The tick in which a primary has last given a sink writes that no replica had confirmed.
+    Delivery,
 }
 
 impl LineageRecord {
@@ -39,14 +41,16 @@ impl LineageRecord {
             Self::Epochs => b"epochs",
             Self::Tick => b"tick",
             Self::Detachment => b"detached",
+            Self::Delivery => b"delivered",
         }
     }
 }
 
-/// Whether a delta only changes the epochs or the tick.
+/// Whether a delta only changes the epochs or a tick.
 #[inline]
 pub fn is_lineage(delta: &Delta<'_>) -> bool {
-    let keys = [LineageRecord::Epochs.key(), LineageRecord::Tick.key()];
+    let keys =
+        [LineageRecord::Epochs.key(), LineageRecord::Tick.key(), LineageRecord::Delivery.key()];
     matches!(delta.key(), Some((METADATA, key)) if keys.contains(&key))
 }
 

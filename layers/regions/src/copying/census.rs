@@ -8,6 +8,7 @@ use ferrokit_redis::{ClientId, Result, Store, Tally};
 
 use super::sweep::{Name, Sweep};
 use super::visit::{Step, Visit, advance};
+use crate::crdt::Stamp;
 use crate::keys::{KeyFilter, Keys, OpenKey};
 use crate::state::Heard;
 use crate::state::wire::{Wire, wire_fields};
@@ -78,10 +79,9 @@ impl Question {
                 let names = sweep.next(LISTED_ENTRIES, store, scope, filter).await?;
                 Ok(Census { names, next: sweep.has_more().then_some(sweep) })
             }
-            Self::ListLate(mut sweep, heard) => {
-                let changed = sweep.next(LISTED_ENTRIES, store, scope, filter).await?;
-                let names = keep_late(keys, store, changed, &heard).await?;
-                Ok(Census { names, next: sweep.is_in_shadows().then_some(sweep) })
+            Self::ListLate(sweep, heard) => {
+                let is_late = |stamp: Stamp| !heard.covers(stamp.writer, stamp.time);
+                list_late(keys, store, filter, sweep, &is_late).await
             }
             Self::Find(mut asked) => {
                 asked.retain(|(database, key)| {
@@ -108,27 +108,33 @@ async fn keep_present(store: &Store, asked: Vec<Name>) -> Result<Vec<Name>> {
     Ok(present)
 }
 
-async fn keep_late(
+type IsLate<'a> = dyn Fn(Stamp) -> bool + Sync + 'a;
+
+/// The next keys that have an unsettled change with such a stamp.
+pub(crate) async fn list_late(
     keys: &Keys,
     store: &Store,
-    names: Vec<Name>,
-    heard: &Heard,
-) -> Result<Vec<Name>> {
-    let mut visits = VecDeque::from_iter(names.into_iter().map(|name| Lateness { name, heard }));
+    filter: &KeyFilter<'_>,
+    mut sweep: Sweep,
+    is_late: &IsLate<'_>,
+) -> Result<Census> {
+    let changed = sweep.next(LISTED_ENTRIES, store, keys.local().scope(), filter).await?;
+    let mut visits =
+        VecDeque::from_iter(changed.into_iter().map(|name| Lateness { name, is_late }));
     let mut late = Vec::new();
     while !visits.is_empty() {
         let chunk = advance(keys, store, &mut visits).await?;
         let mut rest = chunk.as_slice();
         late.extend(std::iter::from_fn(|| Name::take(&mut rest)));
     }
-    Ok(late)
+    Ok(Census { names: late, next: sweep.is_in_shadows().then_some(sweep) })
 }
 
 /// Writes the name of a key into the chunk, if it has a late change.
 #[derive(Clone)]
 struct Lateness<'h> {
     name: Name,
-    heard: &'h Heard,
+    is_late: &'h IsLate<'h>,
 }
 
 #[async_trait]
@@ -141,7 +147,7 @@ impl Visit for Lateness<'_> {
         let head = open.head();
         let written = head.writes.iter().chain(&head.lifetimes).map(|it| it.stamp);
         let mut stamps = written.chain(head.deleted.seen.iter().copied());
-        if stamps.any(|stamp| !self.heard.covers(stamp.writer, stamp.time)) {
+        if stamps.any(self.is_late) {
             self.name.put(&mut step.chunk);
         }
         Ok(true)

@@ -23,7 +23,7 @@ mod strip;
 mod sweep;
 mod visit;
 
-pub(crate) use census::{Census, Question};
+pub(crate) use census::{Census, Question, list_late};
 pub use receiver::Receiver;
 pub use shareable::check_shareable;
 pub(crate) use source::Bookmark;

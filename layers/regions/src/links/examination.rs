@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ferrokit_engine::UnixMillis;
 use tokio::time::timeout;
 
 use super::Primary;
@@ -12,7 +13,8 @@ use super::admission::{Hazards, Party};
 use super::handshake::Meeting;
 use super::message::{Message, unexpected};
 use crate::Result;
-use crate::copying::{Census, Name, Question, Sweep};
+use crate::copying::{Census, Name, Question, Sweep, list_late};
+use crate::crdt::Stamp;
 use crate::state::{Heard, failure};
 
 /// Other additions wait meanwhile.
@@ -229,6 +231,25 @@ impl Primary {
         let step = self.step(term).await?;
         let _step = step.ok_or_else(|| failure("the slots of this server have changed"))?;
         question.answer(&self.keys, &self.store, &|_, key| self.is_in(&slots, key)).await
+    }
+
+    /// Describes the keys that this store has changed after a moment, if there are any. It must have
+    /// had no link since, or the changes may have settled, or be those of others.
+    pub(crate) async fn changes_after(&self, moment: UnixMillis) -> Option<String> {
+        let is_late = |stamp: Stamp| stamp.time.to_millis() > moment;
+        let mut late = Findings::default();
+        let search = async {
+            let mut next = Some(Sweep::default());
+            while let Some(sweep) = next.filter(|_| !late.is_full()) {
+                let census =
+                    list_late(&self.keys, &self.store, &|_, _| true, sweep, &is_late).await?;
+                late.names.extend(census.names);
+                next = census.next;
+            }
+            Ok(())
+        };
+        let is_complete = in_time(search).await;
+        Findings { is_complete, ..late }.describe()
     }
 
     /// Returns up to when the changes of each writer have reached this store.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ferrokit_engine::KeyspaceId;
+use ferrokit_engine::{KeyspaceId, UnixMillis};
 use ferrokit_redis::Store;
 use futures_util::future::BoxFuture;
 
@@ -54,6 +54,21 @@ impl Region {
 
     async fn add_with(&self, address: &str, consent: Consent) -> Result<()> {
         self.primary.tasks.call(Arc::clone(&self.primary).add(address.to_owned(), consent)).await
+    }
+
+    /// Fails if a store that has had no link since a moment has changed shared keys meanwhile. Once
+    /// the others have settled their own changes, these would win even if they are older. The error
+    /// names some keys, and ends with `choices`.
+    pub async fn check_unchanged_since(&self, moment: UnixMillis, choices: String) -> Result<()> {
+        let primary = Arc::clone(&self.primary);
+        let check = async move {
+            let Some(keys) = primary.changes_after(moment).await else { return Ok(()) };
+            Err(failure(format!(
+                "this copy has changed {keys}, by a write or an eviction, and that would replace any \
+                 newer value of the other regions: {choices}"
+            )))
+        };
+        self.primary.tasks.call(Box::pin(check)).await
     }
 
     /// Removes a region from the mesh. With its own name, this one leaves.

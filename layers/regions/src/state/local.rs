@@ -52,6 +52,13 @@ impl Wire for Round {
     }
 }
 
+impl Time {
+    /// The time of the wall clock that it has followed.
+    pub(crate) fn to_millis(self) -> UnixMillis {
+        UnixMillis(self.0 >> COUNT_BITS)
+    }
+}
+
 /// One run of one primary. All threads share it.
 pub struct Local {
     name: String,

@@ -28,7 +28,8 @@ use crate::pipelines::transform::Verdict;
 
 /// An idle courier looks so often for a change of its source that wakes no waiter, such as a trim.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
-const GAP_ADVICE: &str = "PIPELINE.REWIND or ONGAP CONTINUE accepts the loss";
+const GAP_ADVICE: &str = "PIPELINE.REWIND or ONGAP CONTINUE accepts the loss, and for a feed \
+                          CDC.SNAPSHOT then sends all keys again";
 
 pub(super) async fn run(assignment: &Assignment) {
     let mut courier = Courier::new(assignment);
@@ -301,6 +302,7 @@ impl<'c> Courier<'c> {
         // A feed that closes a loop may be younger than the pipeline.
         catalog.check_targets(&services.store().feeds().await?, definition)?;
         if let Some(sink) = sink {
+            self.replicas.note_delivery(assignment).await;
             self.send_to_sink(sink, step).await?;
         }
         if let Some(remote) = &mut self.remote {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ferrokit_redis::streams::StreamId;
 use ferrokit_redis::{Result, Tally};
+use ferrokit_server_replication::state::deliveries;
 use ferrokit_server_replication::state::stream::changes_of;
 use tokio::time::timeout;
 
@@ -30,12 +31,10 @@ impl OnlineReplicas {
         step: &Step,
     ) -> Result<()> {
         let Assignment { services, definition, .. } = assignment;
-        let is_impatient =
-            self.given_up_at.is_some_and(|at| services.monotonic() < at + IMPATIENT_TIME);
         // A cluster may promote a replica that is not connected now.
         let has_replicas =
             services.router.is_some() || services.state.replication.replicas.count() > 0;
-        if definition.replicas > 0 || !has_replicas || is_impatient {
+        if definition.replicas > 0 || !has_replicas || self.is_impatient(assignment) {
             return Ok(());
         }
         let last = step.originals.last().map(|entry| entry.id);
@@ -46,6 +45,24 @@ impl OnlineReplicas {
         }
         self.have_up_to.take_if(|end| Some(*end) <= last);
         Ok(())
+    }
+
+    /// Comes before a sink gets entries. If no replica has them, the store remembers that.
+    pub(super) async fn note_delivery(&self, assignment: &Assignment) {
+        let Assignment { services, definition, .. } = assignment;
+        let is_awaited =
+            services.state.replication.replicas.has_online() && !self.is_impatient(assignment);
+        if definition.replicas > 0 || is_awaited {
+            return;
+        }
+        // A backlog must drain on a full device too.
+        if let Err(error) = deliveries::note_unconfirmed(services.store()).await {
+            tracing::debug!(%error, "a delivery without replicas is not recorded");
+        }
+    }
+
+    fn is_impatient(&self, assignment: &Assignment) -> bool {
+        self.given_up_at.is_some_and(|at| assignment.services.monotonic() < at + IMPATIENT_TIME)
     }
 
     async fn await_source(&mut self, assignment: &Assignment) -> Result<()> {

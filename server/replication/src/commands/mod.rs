@@ -18,10 +18,11 @@ use crate::state::Replication;
 pub(crate) fn declare(commands: &mut Commands, replication: &Arc<Replication>) {
     let mut group = commands.group("server", Categories::empty());
     group
-        .command_with("attach", Exactly(1), replication, roles::attach)
+        .command_with("attach", AtLeast(1), replication, roles::attach)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::NO_MULTI | Flags::WRITE | Flags::ALL_SHARDS)
         .summary("Lets a copy of a store act as its original: as its region, and towards sinks.")
-        .complexity("O(1). In the background, feeds may list their keys again.")
+        .arguments("[force=FORCE]")
+        .complexity("O(N) for N shared keys with metadata. In the background, feeds may list their keys again.")
         .since("0.2.0");
     group
         .immediate_with("failover", AtLeast(1), replication, roles::failover)

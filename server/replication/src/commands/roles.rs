@@ -52,7 +52,14 @@ pub(super) fn role(cx: &mut Context<'_>, replication: &Arc<Replication>) -> Outc
 }
 
 pub(super) async fn attach(cx: &mut Context<'_>, replication: &Arc<Replication>) -> Outcome {
+    let is_forced = cx.args.len() == 2 && cx.args.is(1, "force");
+    if cx.args.len() > 1 && !is_forced {
+        return Err(Refusal::SYNTAX);
+    }
     let answer = async |cx: &mut Context<'_>| {
+        if !is_forced {
+            replication.check_copy(cx.services).await?;
+        }
         replication.attach(cx.services).await?;
         Ok(Vec::new())
     };

@@ -19,6 +19,7 @@ use super::spool::Spool;
 use super::{ReplicationServices, former_primary, incumbent, promotion, starting, tenants};
 use crate::state::contact;
 use crate::state::credentials::Credentials;
+use crate::state::deliveries;
 use crate::state::message::{Ack, FromPrimary, FromReplica, Identity, Request, Upstream};
 use crate::state::records::{self, Position, Progress, Record};
 use crate::state::role::Order;
@@ -140,7 +141,14 @@ async fn request(
         }
         _ => (None, None),
     };
-    Ok(Request { position, upstream, wants_compression: false })
+    // Only the data of a primary have no progress.
+    let gives_up_writes = own.progress.is_none() && position.is_none();
+    let mut gives_up_deliveries = false;
+    if let Some(theirs) = identity.credentials.as_deref().filter(|_| gives_up_writes) {
+        let own = &own.credentials.lineage;
+        gives_up_deliveries = deliveries::may_lack(services.store(), own, &theirs.lineage).await?;
+    }
+    Ok(Request { position, upstream, wants_compression: false, gives_up_deliveries })
 }
 
 impl<'f, 'l> Follower<'f, 'l> {

@@ -98,10 +98,9 @@ async fn serve(
     let mut outlet = Outlet::new(services, replica, stream.id, output)?;
     let exchange = async {
         let request = greet(&mut inlet, &mut outlet, stream, dataset).await?;
-        let resumes = request.position.is_some();
         // The original is known by the address of a socket, and may announce another one.
         let follower = Primary { host: replica.client.peer.host(), ..replica.address() };
-        replication.note_follower(services, &follower, resumes).await?;
+        replication.note_follower(services, &follower, &request).await?;
         let sending = async {
             match introduction.wants_checkpoint {
                 true => checkpoint_sender::send(shared, &mut outlet).await,

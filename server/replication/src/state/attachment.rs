@@ -7,7 +7,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use ferrokit_engine::Durability;
+use ferrokit_engine::{Durability, UnixMillis};
 use ferrokit_module::Outcome;
 use ferrokit_redis::replica::LineageRecord;
 use ferrokit_redis::{Refusal, Result, Store};
@@ -17,6 +17,8 @@ use ferrokit_server_core::configuration::settings::primary::Primary;
 use ferrokit_server_core::system::lock;
 
 use super::Replication;
+use super::fields::{FieldReader, FieldWriter};
+use super::message::Request;
 use super::records::default_if_damaged;
 use crate::parameters::ReplicationSettings;
 
@@ -120,7 +122,21 @@ impl Replication {
         self.set_detached(true);
         let held_back = roles.join(", ");
         tracing::warn!(held_back, "this store is a copy: ATTACH lets it act as its original");
-        save(server.store(), Some(detachment)).await
+        let store = server.store();
+        // A copy of a copy has the changes of both.
+        let since = detached_since(store).await?.unwrap_or_else(|| store.env().clock.timestamp());
+        let mut record = FieldWriter::default();
+        record.raw(&[detachment as u8]).number(since.0);
+        save(store, &record.0).await
+    }
+
+    /// Refuses if an attachment could let the changes of this copy replace newer data.
+    pub(crate) async fn check_copy(&self, server: &Services) -> Outcome {
+        let Some(since) = detached_since(server.store()).await? else { return Ok(()) };
+        for feature in server.features.iter() {
+            feature.check_copy(server, since).await?;
+        }
+        Ok(())
     }
 
     /// Lets this primary act as the original.
@@ -135,7 +151,7 @@ impl Replication {
     }
 
     async fn end_detachment(&self, store: &Store) -> Outcome {
-        save(store, None).await?;
+        save(store, &[]).await?;
         self.claim_directory(store).await?;
         self.forget_attachment();
         tracing::info!("this store is attached, and acts as the original");
@@ -147,20 +163,27 @@ impl Replication {
         *lock(&self.attachment.original) = Some(original);
     }
 
-    /// An original that follows this server has given up its place. Unless it `resumes`, it had
-    /// writes of its own.
+    /// An original that follows this server has given up its place. Unless it resumes, it had writes
+    /// of its own, and a sink may have those.
     pub(crate) async fn note_follower(
         &self,
         server: &Services,
         follower: &Primary,
-        resumes: bool,
+        request: &Request,
     ) -> Outcome {
         let is_original = lock(&self.attachment.original).as_ref() == Some(follower);
         let store = server.store();
-        if !is_original || load(store).await? != Some(Detachment::Replica) {
-            return Ok(());
+        match load(store).await? {
+            Some(Detachment::Replica) if is_original => match request.position {
+                Some(_) => self.end_detachment(store).await,
+                None => self.attach(server).await,
+            },
+            None if request.gives_up_deliveries && !store.is_replica() => {
+                tracing::warn!(%follower, "a sink has writes that are given up: the feeds start over");
+                part(server, Parting::StepBack).await
+            }
+            Some(_) | None => Ok(()),
         }
-        if resumes { self.end_detachment(store).await } else { self.attach(server).await }
     }
 
     /// A replica acts on nothing, and gets the record of its primary.
@@ -223,16 +246,26 @@ async fn part(server: &Services, parting: Parting) -> Outcome {
 }
 
 async fn load(store: &Store) -> Result<Option<Detachment>> {
-    let stored = default_if_damaged(store.lineage_record(LineageRecord::Detachment).await)?;
-    Ok(match stored.unwrap_or_default().first() {
+    Ok(match read_record(store).await?.first() {
         None => None,
         Some(byte) if *byte == Detachment::Replica as u8 => Some(Detachment::Replica),
         Some(_) => Some(Detachment::Copy),
     })
 }
 
-async fn save(store: &Store, detachment: Option<Detachment>) -> Outcome {
-    let value = Vec::from_iter(detachment.map(|it| it as u8));
-    let ticket = store.set_lineage_records(&[(LineageRecord::Detachment, &value)]).await?;
+/// `None` if the store is attached. A record without a time counts as very old.
+async fn detached_since(store: &Store) -> Result<Option<UnixMillis>> {
+    let record = read_record(store).await?;
+    let time_of = |rest| UnixMillis(FieldReader(rest).number().unwrap_or(0));
+    Ok(record.split_first().map(|(_, rest)| time_of(rest)))
+}
+
+async fn read_record(store: &Store) -> Result<Vec<u8>> {
+    let stored = default_if_damaged(store.lineage_record(LineageRecord::Detachment).await)?;
+    Ok(stored.map(|it| it.to_vec()).unwrap_or_default())
+}
+
+async fn save(store: &Store, record: &[u8]) -> Outcome {
+    let ticket = store.set_lineage_records(&[(LineageRecord::Detachment, record)]).await?;
     Ok(store.committed(ticket).await?)
 }

@@ -53,6 +53,8 @@ pub struct Request {
     /// The position of the same data at its last primary's own primary.
     pub(crate) upstream: Option<Position>,
     pub(crate) wants_compression: bool,
+    /// It has been a primary, and has [delivered](super::deliveries) writes that it now gives up.
+    pub(crate) gives_up_deliveries: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -187,9 +189,15 @@ impl FromReplica {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = FieldWriter::default();
         match *self {
-            Self::Request(Request { position, upstream, wants_compression }) => {
+            Self::Request(Request {
+                position,
+                upstream,
+                wants_compression,
+                gives_up_deliveries,
+            }) => {
                 out.raw(b"R").optional(position, Position::write);
                 out.optional(upstream, Position::write).flag(wants_compression);
+                out.flag(gives_up_deliveries);
             }
             Self::Objection(ref credentials) => credentials.write(out.raw(b"O")),
             Self::Heartbeat => _ = out.raw(b"H"),
@@ -211,6 +219,8 @@ impl FromReplica {
                 position: fields.optional(Position::read)?,
                 upstream: fields.optional(Position::read)?,
                 wants_compression: fields.flag()?,
+                // An earlier release does not send it.
+                gives_up_deliveries: fields.flag().unwrap_or(false),
             }),
             b"O" => Self::Objection(Credentials::read(fields)?.into()),
             b"H" => Self::Heartbeat,

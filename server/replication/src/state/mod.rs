@@ -21,6 +21,7 @@ pub(crate) mod attachment;
 pub(crate) mod command_streams;
 pub(crate) mod contact;
 pub(crate) mod credentials;
+pub mod deliveries;
 mod directory;
 mod fields;
 pub mod framing;

@@ -320,12 +320,18 @@ impl Replicas {
         {}
     }
 
+    /// Whether [`secured`](Self::secured) has any replica to wait for.
+    pub fn has_online(&self) -> bool {
+        self.list.load().iter().any(|it| self.is_online(it, SILENCE_MAX))
+    }
+
+    fn is_online(&self, replica: &Replica, silence_max: Duration) -> bool {
+        replica.is_ferrokit() && replica.ack().is_some() && self.silence_of(replica) <= silence_max
+    }
+
     fn do_online_have(&self, quorum: Quorum, silence_max: Duration) -> bool {
-        let is_online = |it: &Replica| {
-            it.is_ferrokit() && it.ack().is_some() && self.silence_of(it) <= silence_max
-        };
         self.do_required_have(quorum)
-            && self.list.load().iter().all(|it| it.has(quorum) || !is_online(it))
+            && self.list.load().iter().all(|it| it.has(quorum) || !self.is_online(it, silence_max))
     }
 
     async fn urge_until(&self, quorum: Quorum, is_reached: impl Fn() -> bool) {

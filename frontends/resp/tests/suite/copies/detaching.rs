@@ -175,11 +175,79 @@ fn a_backup_of_a_region_reaches_no_other_until_it_is_attached() {
     until("it says why", || format!("{:?}", copy.client().ask("REGION LIST")).contains("DETACHED"));
     expect_error(regions::add(&mut us.client(), copy.port(), ""), "DETACHED");
     run(&mut us.client(), "GET order -> 1\nSET later 2 -> OK");
-    order(&mut copy.client(), "ATTACH");
+    expect_error(copy.client().ask("ATTACH"), "has changed the key 'order'");
+    expect_error(copy.client().ask("ATTACH NOW"), "syntax");
+    assert!(copy.is_detached());
+    order(&mut copy.client(), "ATTACH FORCE");
     await_exchange(&mut copy.client(), &mut us.client());
     for site in [&copy, &us] {
         run(&mut site.client(), "MGET order later -> [null 2]");
     }
+}
+
+#[test]
+fn the_evictions_of_a_copy_refuse_its_attachment_and_those_writes_that_it_has_inherited_do_not() {
+    let mut eu = Site::new("--region eu");
+    let us = Site::new("--region us");
+    assert_eq!(regions::add(&mut eu.client(), us.port(), "").text(), "OK");
+    run(&mut eu.client(), "MSET a 1 b 2 -> OK\nDEL b -> 1");
+    await_exchange(&mut eu.client(), &mut us.client());
+    let backup = eu.save();
+    eu.process = None;
+
+    let mut small = Site::restored(&backup, "--region eu");
+    order(&mut small.client(), "CONFIG SET maxmemory-policy allkeys-lru maxmemory 1");
+    until("it has evicted", || small.client().ask("DBSIZE") == Value::Integer(0));
+    small.restart();
+    expect_error(small.client().ask("ATTACH"), "has changed the key 'a'");
+    let copy_of_copy = Site::restored(&small.save(), "--region eu");
+    expect_error(copy_of_copy.client().ask("ATTACH"), "has changed the key 'a'");
+
+    let untouched = Site::restored(&backup, "--region eu");
+    order(&mut untouched.client(), "ATTACH");
+    await_exchange(&mut untouched.client(), &mut us.client());
+    run(&mut us.client(), "GET a -> 1");
+}
+
+#[test]
+fn a_sink_loses_what_only_a_former_primary_had_when_that_follows() {
+    let receiver = Receiver::start();
+    let [mut old, new] = [(); 2].map(|()| Site::new(&with_sink(&receiver)));
+    mirror(&old);
+    new.follow(&old);
+    run(&mut old.client(), "SET k1 v -> OK\nWAIT 1 0 -> 1");
+    order(&mut new.client(), "REPLICAOF 127.0.0.1 1");
+    until("it is alone", || old.info("connected_slaves") == "0");
+    order(&mut old.client(), "SET k2 v");
+    until("the sink has both", || mirrored(&receiver) == ["k1", "k2"]);
+    old.process = None;
+    new.promote();
+    order(&mut new.client(), "SET k3 v");
+    until("the sink has a key too many", || mirrored(&receiver) == ["k1", "k2", "k3"]);
+    old.restart();
+    old.follow(&new);
+    until("the sink has the new primary's keys", || mirrored(&receiver) == ["k1", "k3"]);
+}
+
+#[test]
+fn a_former_primary_whose_last_writes_no_sink_has_seen_lets_the_feeds_go_on() {
+    let receiver = Receiver::start();
+    let [mut old, new] = [(); 2].map(|()| Site::new(&with_sink(&receiver)));
+    mirror(&old);
+    new.follow(&old);
+    order(&mut old.client(), "SET k1 v");
+    until("the sink has the key", || mirrored(&receiver) == ["k1"]);
+    await_property(&mut old.client(), "lag", "0");
+    order(&mut old.client(), "WAIT 1 0");
+    order(&mut new.client(), "REPLICAOF 127.0.0.1 1");
+    order(&mut old.client(), "SET other v");
+    old.process = None;
+    new.promote();
+    old.restart();
+    old.follow(&new);
+    order(&mut new.client(), "SET k2 v");
+    until("the sink has both", || mirrored(&receiver) == ["k1", "k2"]);
+    assert!(messages(&receiver).iter().all(|(_, fields)| fields["op"] != "t"));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use ferrokit_engine::Result;
+use ferrokit_engine::{Result, UnixMillis};
 use ferrokit_module::Refusal;
 use ferrokit_protocol::Command;
 use ferrokit_redis::Store;
@@ -87,6 +87,12 @@ pub trait Feature: Send + Sync {
     /// the store must not do that unasked.
     async fn outside_roles(&self, server: &Services) -> Result<Vec<String>, Refusal> {
         Ok(Vec::new())
+    }
+
+    /// Refuses to let a copy take up those roles, if its changes after `since` could replace newer
+    /// data elsewhere.
+    async fn check_copy(&self, server: &Services, since: UnixMillis) -> Result<(), Refusal> {
+        Ok(())
     }
 
     /// The store of a primary has begun a history of its own. This can come twice.

@@ -1,0 +1,36 @@
+//! When a primary has last given another system writes that no replica had confirmed.
+//!
+//! A successor cannot tell that it lacks them. So their primary keeps the tick of that moment, and
+//! tells when it follows a server that has left its lineage no later.
+
+use ferrokit_engine::Result;
+use ferrokit_redis::Store;
+use ferrokit_redis::replica::LineageRecord;
+
+use super::fields::FieldReader;
+use super::lineage::Lineage;
+use super::records::default_if_damaged;
+
+/// Comes before such a delivery. It writes at most once for each tick, and never if the data have
+/// not been replicated.
+pub async fn note_unconfirmed(store: &Store) -> Result<()> {
+    let Some(tick) = read_tick(store, LineageRecord::Tick).await? else { return Ok(()) };
+    if read_tick(store, LineageRecord::Delivery).await? == Some(tick) {
+        return Ok(());
+    }
+    store.set_lineage_records(&[(LineageRecord::Delivery, &tick.to_le_bytes())]).await?;
+    let engine = store.own_engine();
+    engine.sync(engine.capabilities().strongest_durability).await
+}
+
+/// Whether the data with the lineage `theirs` may lack something that this store has delivered.
+pub(crate) async fn may_lack(store: &Store, own: &Lineage, theirs: &Lineage) -> Result<bool> {
+    let shared = own.shared_with(theirs);
+    let delivered_at = read_tick(store, LineageRecord::Delivery).await?;
+    Ok(shared.head().is_some() && delivered_at.is_some_and(|tick| tick >= shared.tick))
+}
+
+async fn read_tick(store: &Store, record: LineageRecord) -> Result<Option<u64>> {
+    let stored = default_if_damaged(store.lineage_record(record).await)?;
+    Ok(stored.and_then(|bytes| FieldReader(&bytes).number()))
+}
