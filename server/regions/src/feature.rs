@@ -89,6 +89,10 @@ impl Feature for Regions {
     }
 
     async fn check_copy(&self, _: &Services, since: UnixMillis) -> Result<(), Refusal> {
+        if let Some(why) = self.trouble() {
+            let text = format!("ERR the changes of this copy cannot be checked, since {why}");
+            return Err(Refusal::Text(text.into()));
+        }
         let Some(open) = self.open.load_full() else { return Ok(()) };
         let mut choices = "ATTACH FORCE lets its changes win; to give them up, restore the copy \
                            again, and attach it before it gets clients or a lower maxmemory"

@@ -7,7 +7,7 @@ use ferrokit_engine::KeyspaceId;
 use ferrokit_redis::{ClientId, Result, Store, Tally};
 
 use super::sweep::{Name, Sweep};
-use super::visit::{Step, Visit, advance};
+use super::visit::{Step, Visit, Walk, advance};
 use crate::crdt::Stamp;
 use crate::keys::{KeyFilter, Keys, OpenKey};
 use crate::state::Heard;
@@ -119,8 +119,11 @@ pub(crate) async fn list_late(
     is_late: &IsLate<'_>,
 ) -> Result<Census> {
     let changed = sweep.next(LISTED_ENTRIES, store, keys.local().scope(), filter).await?;
-    let mut visits =
-        VecDeque::from_iter(changed.into_iter().map(|name| Lateness { name, is_late }));
+    let mut visits = VecDeque::from_iter(changed.into_iter().map(|name| Lateness {
+        name,
+        is_late,
+        cells: Walk::of_cells(),
+    }));
     let mut late = Vec::new();
     while !visits.is_empty() {
         let chunk = advance(keys, store, &mut visits).await?;
@@ -135,6 +138,7 @@ pub(crate) async fn list_late(
 struct Lateness<'h> {
     name: Name,
     is_late: &'h IsLate<'h>,
+    cells: Walk,
 }
 
 #[async_trait]
@@ -147,9 +151,16 @@ impl Visit for Lateness<'_> {
         let head = open.head();
         let written = head.writes.iter().chain(&head.lifetimes).map(|it| it.stamp);
         let mut stamps = written.chain(head.deleted.seen.iter().copied());
-        if stamps.any(self.is_late) {
+        let mut is_late = stamps.any(self.is_late);
+        // The removal of a last element leaves no stamp in the head.
+        while !is_late && let Some(element) = self.cells.next(open, step).await? {
+            let cell = open.cell(&element).await?;
+            step.charge(&element, &cell);
+            is_late = cell.removal.seen.iter().copied().any(self.is_late);
+        }
+        if is_late {
             self.name.put(&mut step.chunk);
         }
-        Ok(true)
+        Ok(is_late || self.cells.is_done())
     }
 }

@@ -128,9 +128,11 @@ impl Replicator for Keys {
         self.log.end(number, is_written);
     }
 
-    /// A store that copies may have outdated deadlines, and its removals would reach all regions. So
-    /// would those of a clock that is far ahead.
+    /// A store that copies or is detached may have outdated deadlines, and its removals would reach
+    /// all regions. So would those of a clock that is far ahead.
     fn may_expire_fields(&self, now: UnixMillis) -> bool {
-        self.local.phase() == Phase::Live && !self.local.is_expired_early(now)
+        self.local.phase() == Phase::Live
+            && !self.local.is_detached()
+            && !self.local.is_expired_early(now)
     }
 }

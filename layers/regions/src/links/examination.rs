@@ -235,21 +235,17 @@ impl Primary {
 
     /// Describes the keys that this store has changed after a moment, if there are any. It must have
     /// had no link since, or the changes may have settled, or be those of others.
-    pub(crate) async fn changes_after(&self, moment: UnixMillis) -> Option<String> {
+    pub(crate) async fn changes_after(&self, moment: UnixMillis) -> Result<Option<String>> {
         let is_late = |stamp: Stamp| stamp.time.to_millis() > moment;
-        let mut late = Findings::default();
-        let search = async {
-            let mut next = Some(Sweep::default());
-            while let Some(sweep) = next.filter(|_| !late.is_full()) {
-                let census =
-                    list_late(&self.keys, &self.store, &|_, _| true, sweep, &is_late).await?;
-                late.names.extend(census.names);
-                next = census.next;
-            }
-            Ok(())
-        };
-        let is_complete = in_time(search).await;
-        Findings { is_complete, ..late }.describe()
+        let mut late = Findings { is_complete: true, ..Findings::default() };
+        let mut next = Some(Sweep::default());
+        while let Some(sweep) = next.filter(|_| !late.is_full()) {
+            let census = list_late(&self.keys, &self.store, &|_, _| true, sweep, &is_late).await?;
+            late.names.extend(census.names);
+            next = census.next;
+            tokio::task::yield_now().await;
+        }
+        Ok(late.describe())
     }
 
     /// Returns up to when the changes of each writer have reached this store.

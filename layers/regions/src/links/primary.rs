@@ -102,6 +102,7 @@ impl Primary {
         mut record: Record,
     ) -> Result<Self> {
         let local = Arc::new(Local::new(&options.name, options.scope, store.env()));
+        local.set_detached(site.is_detached());
         let log = Arc::new(Log::open(&store).await?);
         record.set_scope(local.scope());
         let ended = Time(record.time.0.saturating_add(UNRECORDED_TIME_MAX)).max(local.tick());

@@ -69,6 +69,11 @@ pub trait Site: Send + Sync {
         false
     }
 
+    /// Returns whether the store is a copy that gets no links until it takes its original's place.
+    fn is_detached(&self) -> bool {
+        false
+    }
+
     /// Returns whether the work that is done by the clock must rest, as a test may ask.
     fn pauses_jobs(&self) -> bool {
         false

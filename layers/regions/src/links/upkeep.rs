@@ -29,6 +29,7 @@ impl Primary {
         let mut meter = shadows::Meter::of(&self.store);
         loop {
             self.rest_while_paused().await;
+            self.local.set_detached(self.site.is_detached());
             let has_more = self.settle_step().await?;
             let entries = shadows::entry_count(&self.store).await?;
             let is_at_rest = !has_more && self.local.epoch() >= self.state().wanted;

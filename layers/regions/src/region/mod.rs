@@ -62,7 +62,7 @@ impl Region {
     pub async fn check_unchanged_since(&self, moment: UnixMillis, choices: String) -> Result<()> {
         let primary = Arc::clone(&self.primary);
         let check = async move {
-            let Some(keys) = primary.changes_after(moment).await else { return Ok(()) };
+            let Some(keys) = primary.changes_after(moment).await? else { return Ok(()) };
             Err(failure(format!(
                 "this copy has changed {keys}, by a write or an eviction, and that would replace any \
                  newer value of the other regions: {choices}"

@@ -73,6 +73,7 @@ pub struct Local {
     epoch: AtomicU64,
     last_unsettled: AtomicU64,
     awaits_merge: AtomicBool,
+    is_detached: AtomicBool,
     copying: ArcSwapOption<Copying>,
     /// What it has done.
     pub counters: Counters,
@@ -97,6 +98,7 @@ impl Local {
             epoch: AtomicU64::new(Round::FIRST.epoch().0),
             last_unsettled: AtomicU64::new(0),
             awaits_merge: AtomicBool::new(false),
+            is_detached: AtomicBool::new(false),
             copying: ArcSwapOption::empty(),
             counters: Counters::default(),
         }
@@ -213,6 +215,15 @@ impl Local {
     /// Says whether another store has begun a session anew, and has yet to end its merge.
     pub fn set_awaits_merge(&self, awaits_merge: bool) {
         self.awaits_merge.store(awaits_merge, Ordering::SeqCst);
+    }
+
+    /// Whether the store is a copy that must not act as its region.
+    pub(crate) fn is_detached(&self) -> bool {
+        self.is_detached.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_detached(&self, is_detached: bool) {
+        self.is_detached.store(is_detached, Ordering::Relaxed);
     }
 
     /// Returns the phase.

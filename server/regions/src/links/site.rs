@@ -120,6 +120,10 @@ impl Site for OwnSite {
         self.0.state.gate.as_ref().is_some_and(|gate| !gate.view().map.moves.is_empty())
     }
 
+    fn is_detached(&self) -> bool {
+        self.0.state.replication.is_detached()
+    }
+
     fn pauses_jobs(&self) -> bool {
         self.0.instance.pauses_jobs()
     }

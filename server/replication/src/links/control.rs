@@ -70,6 +70,7 @@ fn lead(services: &Arc<ReplicationServices>, order: &Order) {
                 if let Err(error) = services.host.wait(services.state.tick(services.store())) {
                     tracing::debug!(%error, "the lineage gets its tick later");
                 }
+                services.host.wait(services.state.heed_lost_deliveries(services));
                 role.wait_for_next(order, TICK_TIME);
                 is_open = is_open || keep_open(None);
             }

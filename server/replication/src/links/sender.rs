@@ -100,7 +100,10 @@ async fn serve(
         let request = greet(&mut inlet, &mut outlet, stream, dataset).await?;
         // The original is known by the address of a socket, and may announce another one.
         let follower = Primary { host: replica.client.peer.host(), ..replica.address() };
-        replication.note_follower(services, &follower, &request).await?;
+        let resumes = request.position.is_some();
+        let has_started_over = replication.note_follower(services, &follower, resumes).await?;
+        let is_news = request.gives_up_deliveries && !has_started_over;
+        replica.gives_up_deliveries.store(is_news, Ordering::SeqCst);
         let sending = async {
             match introduction.wants_checkpoint {
                 true => checkpoint_sender::send(shared, &mut outlet).await,

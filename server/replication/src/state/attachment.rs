@@ -18,7 +18,6 @@ use ferrokit_server_core::system::lock;
 
 use super::Replication;
 use super::fields::{FieldReader, FieldWriter};
-use super::message::Request;
 use super::records::default_if_damaged;
 use crate::parameters::ReplicationSettings;
 
@@ -111,10 +110,22 @@ impl Replication {
         if is_promoted || self.is_detached() || !self.settings.replication().detect_copies.get() {
             return Ok(());
         }
-        self.detach(server, Detachment::Replica).await
+        // It may have written apart from the others since its start.
+        let uptime_ms = (server.instance.uptime() + 1) * 1000;
+        let start = UnixMillis(server.host.env.clock.timestamp().0.saturating_sub(uptime_ms));
+        self.detach_since(server, Detachment::Replica, start).await
     }
 
     async fn detach(&self, server: &Services, detachment: Detachment) -> Outcome {
+        self.detach_since(server, detachment, server.host.env.clock.timestamp()).await
+    }
+
+    async fn detach_since(
+        &self,
+        server: &Services,
+        detachment: Detachment,
+        since: UnixMillis,
+    ) -> Outcome {
         let roles = outside_roles(server).await?;
         if roles.is_empty() {
             return Ok(());
@@ -124,7 +135,7 @@ impl Replication {
         tracing::warn!(held_back, "this store is a copy: ATTACH lets it act as its original");
         let store = server.store();
         // A copy of a copy has the changes of both.
-        let since = detached_since(store).await?.unwrap_or_else(|| store.env().clock.timestamp());
+        let since = detached_since(store).await?.unwrap_or(since);
         let mut record = FieldWriter::default();
         record.raw(&[detachment as u8]).number(since.0);
         save(store, &record.0).await
@@ -163,26 +174,41 @@ impl Replication {
         *lock(&self.attachment.original) = Some(original);
     }
 
-    /// An original that follows this server has given up its place. Unless it resumes, it had writes
-    /// of its own, and a sink may have those.
+    /// An original that follows this server has given up its place. Unless it `resumes`, it had
+    /// writes of its own. Returns whether the feeds have started over for that.
     pub(crate) async fn note_follower(
         &self,
         server: &Services,
         follower: &Primary,
-        request: &Request,
-    ) -> Outcome {
+        resumes: bool,
+    ) -> Result<bool> {
         let is_original = lock(&self.attachment.original).as_ref() == Some(follower);
         let store = server.store();
-        match load(store).await? {
-            Some(Detachment::Replica) if is_original => match request.position {
-                Some(_) => self.end_detachment(store).await,
-                None => self.attach(server).await,
-            },
-            None if request.gives_up_deliveries && !store.is_replica() => {
-                tracing::warn!(%follower, "a sink has writes that are given up: the feeds start over");
-                part(server, Parting::StepBack).await
-            }
-            Some(_) | None => Ok(()),
+        if !is_original || load(store).await? != Some(Detachment::Replica) {
+            return Ok(false);
+        }
+        if resumes {
+            self.end_detachment(store).await?
+        } else {
+            self.attach(server).await?
+        }
+        Ok(!resumes)
+    }
+
+    /// Has the feeds of this primary start over, if a former one has given up writes that a sink
+    /// has. That counts once it has the new data: until then its sync may fail, or be called off.
+    pub(crate) async fn heed_lost_deliveries(&self, server: &Services) {
+        let replicas = self.replicas.all();
+        let synced = replicas.iter().filter(|replica| replica.ack().is_some());
+        let losers = synced.filter(|it| it.gives_up_deliveries.swap(false, Ordering::SeqCst));
+        if losers.count() == 0 {
+            return;
+        }
+        tracing::warn!(
+            "a former primary has given up writes that a sink has: the feeds start over"
+        );
+        if let Err(refusal) = Box::pin(part(server, Parting::StepBack)).await {
+            tracing::error!(%refusal, "the feeds cannot start over: send CDC.SNAPSHOT for each");
         }
     }
 

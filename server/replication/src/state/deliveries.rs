@@ -25,9 +25,14 @@ pub async fn note_unconfirmed(store: &Store) -> Result<()> {
 
 /// Whether the data with the lineage `theirs` may lack something that this store has delivered.
 pub(crate) async fn may_lack(store: &Store, own: &Lineage, theirs: &Lineage) -> Result<bool> {
-    let shared = own.shared_with(theirs);
-    let delivered_at = read_tick(store, LineageRecord::Delivery).await?;
-    Ok(shared.head().is_some() && delivered_at.is_some_and(|tick| tick >= shared.tick))
+    // A backup that follows its original has inherited the tick, and has delivered nothing.
+    let is_failover = theirs.has_taken_over_from(own) || own.has_taken_over_from(theirs);
+    let Some(epoch) = own.shared_with(theirs).head().filter(|_| is_failover) else {
+        return Ok(false);
+    };
+    let Some(tick) = read_tick(store, LineageRecord::Delivery).await? else { return Ok(false) };
+    let is_of_later_epoch = own.end_of(epoch) < Some(tick);
+    Ok(is_of_later_epoch || theirs.end_of(epoch) <= Some(tick))
 }
 
 async fn read_tick(store: &Store, record: LineageRecord) -> Result<Option<u64>> {

@@ -87,6 +87,8 @@ pub struct Replica {
     pub(crate) sent_offset: AtomicU64,
     pub(crate) is_compressed: AtomicBool,
     pub(crate) is_sweeping: AtomicBool,
+    /// Its request has said so, and the feeds have not started over yet.
+    pub(crate) gives_up_deliveries: AtomicBool,
     /// `None` until it has the data.
     ack: Mutex<Option<Ack>>,
     heard_at_ms: AtomicU64,
@@ -200,6 +202,7 @@ impl Replicas {
             client,
             sent_offset: AtomicU64::new(u64::MAX),
             is_sweeping: AtomicBool::default(),
+            gives_up_deliveries: AtomicBool::default(),
             is_compressed: AtomicBool::new(false),
             ack: Mutex::default(),
             heard_at_ms: AtomicU64::new(self.now_ms()),

@@ -8,7 +8,7 @@ use crate::pipelines::receiver::Receiver;
 use crate::pipelines::{add, await_error, await_property, expect_error, order};
 use crate::regions::{self, await_exchange};
 use crate::site::Site;
-use crate::support::{Value, command, until};
+use crate::support::{Value, command, sleep, until};
 
 #[test]
 fn a_backup_feeds_no_sink_until_it_is_attached_and_then_brings_it_back() {
@@ -186,24 +186,39 @@ fn a_backup_of_a_region_reaches_no_other_until_it_is_attached() {
 }
 
 #[test]
-fn the_evictions_of_a_copy_refuse_its_attachment_and_those_writes_that_it_has_inherited_do_not() {
+fn any_change_of_a_copy_refuses_its_attachment_but_what_it_has_inherited_does_not() {
     let mut eu = Site::new("--region eu");
     let us = Site::new("--region us");
     assert_eq!(regions::add(&mut eu.client(), us.port(), "").text(), "OK");
-    run(&mut eu.client(), "MSET a 1 b 2 -> OK\nDEL b -> 1");
+    for write in ["MSET a 1 b 2", "DEL b", "HSET h f 1", "SADD s m", "ZADD z 1 m", "RPUSH l e"] {
+        order(&mut eu.client(), write);
+    }
     await_exchange(&mut eu.client(), &mut us.client());
+    for write in ["HSET brief f 1 g 2", "HPEXPIRE brief 500 FIELDS 1 f", "SET short 1 PX 500"] {
+        order(&mut eu.client(), write);
+    }
     let backup = eu.save();
     eu.process = None;
 
     let mut small = Site::restored(&backup, "--region eu");
     order(&mut small.client(), "CONFIG SET maxmemory-policy allkeys-lru maxmemory 1");
-    until("it has evicted", || small.client().ask("DBSIZE") == Value::Integer(0));
+    until("it has evicted", || small.client().ask("EXISTS a") == Value::Integer(0));
     small.restart();
-    expect_error(small.client().ask("ATTACH"), "has changed the key 'a'");
+    expect_error(small.client().ask("ATTACH"), "such as 'a'");
     let copy_of_copy = Site::restored(&small.save(), "--region eu");
-    expect_error(copy_of_copy.client().ask("ATTACH"), "has changed the key 'a'");
+    expect_error(copy_of_copy.client().ask("ATTACH"), "such as 'a'");
+
+    let emptied = Site::restored(&backup, "--region eu");
+    for removal in ["HDEL h f", "SREM s m", "ZREM z m", "LPOP l"] {
+        order(&mut emptied.client(), removal);
+    }
+    expect_error(emptied.client().ask("ATTACH"), "has changed 4 keys");
 
     let untouched = Site::restored(&backup, "--region eu");
+    until("all has expired", || untouched.client().ask("EXISTS short") == Value::Integer(0));
+    run(&mut untouched.client(), "HGET brief f -> null");
+    // The cycle of expiries has its turns.
+    sleep(500);
     order(&mut untouched.client(), "ATTACH");
     await_exchange(&mut untouched.client(), &mut us.client());
     run(&mut us.client(), "GET a -> 1");
@@ -245,6 +260,8 @@ fn a_former_primary_whose_last_writes_no_sink_has_seen_lets_the_feeds_go_on() {
     new.promote();
     old.restart();
     old.follow(&new);
+    // A primary looks at its replicas once a second.
+    sleep(1500);
     order(&mut new.client(), "SET k2 v");
     until("the sink has both", || mirrored(&receiver) == ["k1", "k2"]);
     assert!(messages(&receiver).iter().all(|(_, fields)| fields["op"] != "t"));
@@ -283,7 +300,8 @@ fn a_copy_with_the_identity_of_its_original_is_detached_once_a_region_names_that
     copy.restart();
     assert!(copy.is_detached());
     run(&mut us.client(), "GET order -> 1");
-    order(&mut copy.client(), "ATTACH");
+    expect_error(copy.client().ask("ATTACH"), "'order'");
+    order(&mut copy.client(), "ATTACH FORCE");
     await_exchange(&mut copy.client(), &mut us.client());
     run(&mut us.client(), "GET order -> null");
 }
