@@ -152,6 +152,11 @@ impl WriteBatch {
         })
     }
 
+    /// Returns the values that were [not copied](Self::put_shared). An engine may keep them.
+    pub fn shared_values(&self) -> &[Arc<Vec<u8>>] {
+        &self.shared
+    }
+
     /// Becomes a copy of `source` with other keyspaces.
     pub(crate) fn copy_renamed(
         &mut self,

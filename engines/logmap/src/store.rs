@@ -137,7 +137,7 @@ impl Store {
         let effect = if frees_space { SpaceEffect::Frees } else { SpaceEffect::Takes };
         // A write at durability `Memory` is logged too, although its caller does not wait for the
         // log. So recovery always yields a prefix of all writes.
-        let appended = self.core.append(&[&record], durability, effect)?;
+        let appended = self.core.append_buffer(&mut record, &[], durability, effect)?;
         let ticket = appended.ticket(durability);
         let mut cleared = None;
         for change in changes {

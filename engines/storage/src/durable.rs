@@ -22,7 +22,7 @@ use ferrokit_engine::{CommitTicket, Completion, Durability, Error, ErrorKind, Op
 use ferrokit_primitives::lock;
 
 use crate::fs::DirLock;
-use crate::log::{Appended, Log};
+use crate::log::{Appended, Log, SHARED_BYTES_MIN};
 use crate::notify::Notify;
 use crate::pending_commits::PendingCommits;
 
@@ -201,6 +201,27 @@ impl DurableCore {
         effect: SpaceEffect,
     ) -> Result<Appended> {
         self.log.append_for(Completion::Applied, parts, durability, effect)
+    }
+
+    /// Appends the bytes of `buffer` and then `rest` as one record. The log takes a long buffer
+    /// over instead of copying it, and leaves an empty one, also if it refuses the record.
+    ///
+    /// # Errors
+    /// Those of [`Log::append`].
+    #[inline]
+    pub fn append_buffer(
+        &self,
+        buffer: &mut Vec<u8>,
+        rest: &[u8],
+        durability: Durability,
+        effect: SpaceEffect,
+    ) -> Result<Appended> {
+        if buffer.len() < SHARED_BYTES_MIN {
+            return self.append(&[buffer, rest], durability, effect);
+        }
+        let owners = [Arc::new(std::mem::take(buffer))];
+        let parts = [owners[0].as_slice(), rest];
+        self.log.append_sharing(Completion::Applied, &parts, &owners, durability, effect)
     }
 
     /// Waits until the log has room for records. The result is ready at once if it already has.

@@ -234,22 +234,24 @@ impl Journal {
     ) -> Result<CommitTicket> {
         let mut head = Head::default();
         let (key, value) = Encoder::default().encode(change, true, &mut head);
-        self.append_record(&[head.as_bytes(), key, value], change.frees_space(), logging)
+        self.append_record(&[head.as_bytes(), key, value], &[], change.frees_space(), logging)
     }
 
     #[inline]
     fn append_record(
         &self,
         parts: &[&[u8]],
+        owners: &[Arc<Vec<u8>>],
         frees_space: bool,
         logging: Logging,
     ) -> Result<CommitTicket> {
         let Logging { durability, completion } = logging;
         let effect = if frees_space { SpaceEffect::Frees } else { SpaceEffect::Takes };
-        Ok(self.log().append_for(completion, parts, durability, effect)?.ticket(durability))
+        let appended = self.log().append_sharing(completion, parts, owners, durability, effect)?;
+        Ok(appended.ticket(durability))
     }
 
-    /// Appends a batch, which is not empty, as one record.
+    /// Appends a batch, which is not empty, as one record. The log may keep the `owners` of its values.
     ///
     /// # Errors
     /// Those of [`Log::append`].
@@ -257,6 +259,7 @@ impl Journal {
         &self,
         hashes: impl Iterator<Item = u64>,
         changes: impl Iterator<Item = Change<'c>>,
+        owners: &[Arc<Vec<u8>>],
         logging: Logging,
     ) -> Result<CommitTicket> {
         let mut frees_space = true;
@@ -281,9 +284,10 @@ impl Journal {
         });
         last.into_iter().for_each(|change| add(change, true));
         let ticket = match long_values.is_empty() {
-            true => self.append_record(&[&record], frees_space, logging)?,
+            true => self.append_record(&[&record], &[], frees_space, logging)?,
             false => {
-                self.append_record(&interleaved(&record, &long_values), frees_space, logging)?
+                let parts = interleaved(&record, &long_values);
+                self.append_record(&parts, owners, frees_space, logging)?
             }
         };
         if !matches!(self.log().is_committed(ticket), Ok(true)) {

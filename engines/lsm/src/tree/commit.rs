@@ -181,7 +181,7 @@ impl Tree {
             let begins = writer.last_sequence == writer.run_start(&view);
             let run = if begins { Run::Begins } else { Run::Continues };
             wal::encode(&mut writer.record, run, self.clock.now(), first, changes.clone());
-            let appended = self.core.append(&[&writer.record], durability, effect());
+            let appended = self.core.append_buffer(&mut writer.record, &[], durability, effect());
             if writer.record.capacity() > RECORD_BYTES_KEPT {
                 writer.record = Vec::new();
             }

@@ -1,7 +1,7 @@
 //! Appending: gives a record its position, its time and its place in a file.
 
 use std::sync::atomic::Ordering;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
 use ferrokit_engine::{Completion, Durability, Error, ErrorKind, Result};
 
@@ -28,11 +28,12 @@ impl LogState {
     pub(super) fn append(
         &self,
         parts: &[&[u8]],
+        owners: &[Arc<Vec<u8>>],
         durability: Durability,
         effect: Effect,
         completion: Completion,
     ) -> Result<(Appended, Commit)> {
-        let payload = Payload::new(parts, self.admit(parts)?);
+        let payload = Payload::new(parts, owners, self.admit(parts)?);
         let mut time = self.clock.timestamp();
         let mut buffer = self.buffer_with_place(payload.stored_bytes_max() as u64, effect)?;
         if time != buffer.frames.time() {

@@ -6,7 +6,7 @@ use std::sync::atomic::{Ordering, compiler_fence};
 use ferrokit_engine::Result;
 
 use super::frame::split_frame;
-use super::frame_writer::FrameWriter;
+use super::frame_writer::{FrameWriter, Frames};
 use super::recovery::Recovered;
 use super::segment::{Segment, Spare};
 use super::tail::Tail;
@@ -55,12 +55,14 @@ pub(super) struct Buffer {
     pub(super) closing: Option<u64>,
     /// The buffer of an earlier commit, empty.
     unused: Vec<u8>,
+    /// The memory of the frames that the committer has taken.
+    taken_bytes: usize,
     mean_write_bytes: usize,
 }
 
 /// The frames of one commit.
 pub(super) struct Batch {
-    pub(super) bytes: Vec<u8>,
+    pub(super) frames: Frames,
     /// The position of the first frame.
     pub(super) start: u64,
     pub(super) closing: Option<u64>,
@@ -81,6 +83,7 @@ impl Buffer {
             closing: None,
             records: 0,
             unused: Vec::new(),
+            taken_bytes: 0,
             mean_write_bytes: 0,
         }
     }
@@ -126,7 +129,7 @@ impl Buffer {
             return Ok(false);
         }
         // They are copied in order, so a killed process leaves no complete frame after a torn one.
-        let mut frames = self.frames.sealed();
+        let Some(mut frames) = self.frames.sealed() else { return Ok(false) };
         while let Some((frame, others)) = split_frame(frames) {
             if !self.tail.write(offset, frame)? {
                 return Ok(false);
@@ -147,8 +150,9 @@ impl Buffer {
         self.count_write();
         self.is_taken = true;
         let start = self.frames.start();
-        let bytes = self.frames.take(std::mem::take(&mut self.unused));
-        Batch { bytes, start, closing: self.closing }
+        self.taken_bytes = self.frames.allocated_bytes();
+        let frames = self.frames.take(std::mem::take(&mut self.unused));
+        Batch { frames, start, closing: self.closing }
     }
 
     /// Takes the vector of a written batch for reuse.
@@ -156,6 +160,12 @@ impl Buffer {
         bytes.clear();
         self.unused = bytes;
         self.is_taken = false;
+        self.taken_bytes = 0;
+    }
+
+    /// Returns the memory of all unwritten frames, and of the vectors that are kept for more.
+    pub(super) fn allocated_bytes(&self) -> usize {
+        self.frames.allocated_bytes() + self.taken_bytes + self.unused.capacity()
     }
 
     /// Plans a new segment in `spare`, which begins with the next record.

@@ -1,5 +1,6 @@
 //! [`Committer`]: writes and syncs the log.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 
@@ -7,6 +8,7 @@ use ferrokit_engine::{CommitTicket, Durability, Error, ErrorKind, Result};
 use ferrokit_primitives::lock;
 
 use super::buffer::{Batch, SHORT_WRITE_BYTES_MAX};
+use super::frame_writer::Frames;
 use super::recovery::Recovered;
 use super::segment::Segment;
 use super::state::LogState;
@@ -83,7 +85,7 @@ impl Committer {
         match self.write_all(&batch) {
             Ok(()) => {
                 self.shared.set_stall(None);
-                Ok(Outcome::Done(batch.bytes))
+                Ok(Outcome::Done(batch.frames.last))
             }
             Err(error) if error.kind() == ErrorKind::OutOfSpace => {
                 self.stalled = Some(batch);
@@ -96,7 +98,7 @@ impl Committer {
 
     /// Writes the unwritten part of a batch, each record into its planned segment.
     fn write_all(&mut self, batch: &Batch) -> Result<()> {
-        let end = batch.start + batch.bytes.len() as u64;
+        let end = batch.start + batch.frames.len() as u64;
         loop {
             let written = self.written();
             if written >= end {
@@ -121,18 +123,20 @@ impl Committer {
                 None => {}
             }
             let part = (written - batch.start) as usize..(until - batch.start) as usize;
-            self.write_part(batch.bytes.get(part).unwrap_or_default())?;
+            self.write_part(&batch.frames, part)?;
         }
     }
 
     /// Writes whole frames into the current segment.
-    fn write_part(&mut self, bytes: &[u8]) -> Result<()> {
-        let start = self.written();
-        let end = start + bytes.len() as u64;
-        let long = (bytes.len() > SHORT_WRITE_BYTES_MAX).then(|| TakesLong::new(&self.shared));
-        let offset = self.current.offset_of(start);
+    fn write_part(&mut self, frames: &Frames, part: Range<usize>) -> Result<()> {
+        let mut end = self.written();
+        let long = (part.len() > SHORT_WRITE_BYTES_MAX).then(|| TakesLong::new(&self.shared));
         let file = &self.current.file;
-        self.shared.reserve().with_room(|| file.write_from(offset, bytes))?;
+        for bytes in frames.slices(part) {
+            let offset = self.current.offset_of(end);
+            self.shared.reserve().with_room(|| file.write_from(offset, bytes))?;
+            end += bytes.len() as u64;
+        }
         drop(long);
         self.shared.counters.commits.fetch_add(1, Ordering::Relaxed);
         self.shared.publish_written(end)

@@ -3,6 +3,9 @@
 //! The last frame stays *open* for more records until it is full or has to be written. Its header
 //! has a fixed length, so a record has its final position at once.
 
+use std::ops::Range;
+use std::sync::Arc;
+
 use ferrokit_engine::UnixMillis;
 use ferrokit_primitives::leb128;
 
@@ -15,6 +18,8 @@ use super::frame::{
 const ENTRY_OVERHEAD_MAX: usize = 2 * 11 + 2;
 /// A longer record is a frame of its own.
 const SHORT_RECORD_BYTES_MAX: usize = ENTRIES_BYTES_MAX - ENTRY_OVERHEAD_MAX;
+/// A shorter part is copied, because a write of its own would cost more.
+pub(crate) const SHARED_BYTES_MIN: usize = 256 << 10;
 /// The length of the closing frame.
 pub(super) const CLOSING_BYTES: usize = HEADER_BYTES + 1;
 
@@ -23,6 +28,8 @@ const _: () = assert!(LONG_HEADER_BYTES <= HEADER_BYTES + ENTRY_OVERHEAD_MAX);
 /// The payload of a record that is about to be appended.
 pub(super) struct Payload<'a> {
     parts: &'a [&'a [u8]],
+    /// Buffers that may be kept in place of a copy, where a part is all of one.
+    owners: &'a [Arc<Vec<u8>>],
     length: usize,
     /// The crc32c of a long record.
     long_crc: Option<u32>,
@@ -31,14 +38,46 @@ pub(super) struct Payload<'a> {
 impl<'a> Payload<'a> {
     /// Sums a long record here, so call it before taking a lock. `length` is that of all parts.
     #[inline]
-    pub(super) fn new(parts: &'a [&'a [u8]], length: usize) -> Self {
+    pub(super) fn new(parts: &'a [&'a [u8]], owners: &'a [Arc<Vec<u8>>], length: usize) -> Self {
         let crc = || parts.iter().fold(0, |crc, part| crc32c::crc32c_append(crc, part));
-        Self { parts, length, long_crc: (length > SHORT_RECORD_BYTES_MAX).then(crc) }
+        Self { parts, owners, length, long_crc: (length > SHORT_RECORD_BYTES_MAX).then(crc) }
+    }
+
+    fn owner_of(&self, part: &[u8]) -> Option<&'a Arc<Vec<u8>>> {
+        let owners = if part.len() < SHARED_BYTES_MIN { &[] } else { self.owners };
+        owners.iter().find(|owner| std::ptr::eq(owner.as_slice(), part))
     }
 
     /// Returns the most bytes by which the record can lengthen the log.
     pub(super) fn stored_bytes_max(&self) -> usize {
         HEADER_BYTES + ENTRY_OVERHEAD_MAX + self.length
+    }
+}
+
+/// Whole frames, in pieces. There are `earlier` ones only if a part of a record was not copied.
+pub(super) struct Frames {
+    earlier: Vec<Arc<Vec<u8>>>,
+    pub(super) last: Vec<u8>,
+}
+
+impl Frames {
+    fn pieces(&self) -> impl Iterator<Item = &[u8]> {
+        self.earlier.iter().map(|piece| piece.as_slice()).chain([self.last.as_slice()])
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.pieces().map(<[u8]>::len).sum()
+    }
+
+    /// Returns the bytes of a range, in slices that are not empty.
+    pub(super) fn slices(&self, range: Range<usize>) -> impl Iterator<Item = &[u8]> {
+        let mut end = 0;
+        let slices = self.pieces().map(move |piece| {
+            let start = end;
+            end += piece.len();
+            &piece[range.start.clamp(start, end) - start..range.end.clamp(start, end) - start]
+        });
+        slices.filter(|slice| !slice.is_empty())
     }
 }
 
@@ -57,17 +96,30 @@ pub(super) struct FrameWriter {
     time: UnixMillis,
     /// The synced position that was marked last.
     synced: u64,
+    /// The length of `earlier`.
+    earlier_bytes: usize,
+    /// What lies before `bytes`.
+    earlier: Vec<Arc<Vec<u8>>>,
 }
 
 impl FrameWriter {
     pub(super) fn new(seed: Seed, end: u64) -> Self {
-        let time = UnixMillis(0);
-        Self { seed, bytes: Vec::new(), start: end, open: None, block: None, time, synced: 0 }
+        Self {
+            seed,
+            bytes: Vec::new(),
+            start: end,
+            open: None,
+            block: None,
+            time: UnixMillis(0),
+            synced: 0,
+            earlier_bytes: 0,
+            earlier: Vec::new(),
+        }
     }
 
     /// Returns the position of the first byte that is not written.
     pub(super) fn start(&self) -> u64 {
-        self.start
+        self.start - self.earlier_bytes as u64
     }
 
     /// Returns the position after the last record.
@@ -78,7 +130,12 @@ impl FrameWriter {
 
     /// Returns how many bytes are not written.
     pub(super) fn len(&self) -> usize {
-        self.bytes.len()
+        self.earlier_bytes + self.bytes.len()
+    }
+
+    /// Returns the memory that it holds.
+    pub(super) fn allocated_bytes(&self) -> usize {
+        self.earlier_bytes + self.bytes.capacity()
     }
 
     /// Returns the time of the last record; 0 before the first.
@@ -124,13 +181,27 @@ impl FrameWriter {
         fields[4..12].copy_from_slice(&time.0.to_le_bytes());
         fields[12..].copy_from_slice(&synced.to_le_bytes());
         let header = self.header(position, 0, crc32c::crc32c_append(crc, &fields));
-        self.bytes.reserve(LONG_HEADER_BYTES + payload.length);
+        let copied = payload.parts.iter().filter(|part| payload.owner_of(part).is_none());
+        self.bytes.reserve(LONG_HEADER_BYTES + copied.map(|part| part.len()).sum::<usize>());
         self.bytes.extend_from_slice(&header);
         self.bytes.extend_from_slice(&fields);
-        payload.parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
+        for part in payload.parts {
+            match payload.owner_of(part) {
+                Some(owner) => self.push_shared(owner),
+                None => self.bytes.extend_from_slice(part),
+            }
+        }
         self.block = Some(position / BLOCK_BYTES);
         self.time = time;
         self.synced = synced;
+    }
+
+    fn push_shared(&mut self, part: &Arc<Vec<u8>>) {
+        let added_bytes = self.bytes.len() + part.len();
+        let before = std::mem::take(&mut self.bytes);
+        self.earlier.extend([Arc::new(before), Arc::clone(part)]);
+        self.earlier_bytes += added_bytes;
+        self.start += added_bytes as u64;
     }
 
     /// Adds the frame that ends a cleanly closed log.
@@ -184,11 +255,11 @@ impl FrameWriter {
         self.block = None;
     }
 
-    /// Returns the unwritten frames, all complete.
+    /// Returns the unwritten frames, all complete, unless they lie in several pieces.
     #[inline]
-    pub(super) fn sealed(&mut self) -> &[u8] {
+    pub(super) fn sealed(&mut self) -> Option<&[u8]> {
         self.seal();
-        &self.bytes
+        (self.earlier_bytes == 0).then_some(&self.bytes)
     }
 
     /// Forgets the [sealed](Self::sealed) frames, which are written now.
@@ -198,9 +269,11 @@ impl FrameWriter {
     }
 
     /// Takes the unwritten frames, all complete, and goes on in the empty vector `next`.
-    pub(super) fn take(&mut self, next: Vec<u8>) -> Vec<u8> {
+    pub(super) fn take(&mut self, next: Vec<u8>) -> Frames {
         self.seal();
         self.start = self.end();
-        std::mem::replace(&mut self.bytes, next)
+        self.earlier_bytes = 0;
+        let last = std::mem::replace(&mut self.bytes, next);
+        Frames { earlier: std::mem::take(&mut self.earlier), last }
     }
 }

@@ -70,6 +70,7 @@ use ferrokit_engine::{
 
 pub use check::{LogCheck, LogReport};
 pub use feed::{Decode, DecodeDeltas, DecodeRecord, LogDeltaFeed, LogFeed};
+pub(crate) use frame_writer::SHARED_BYTES_MIN;
 pub use history::{Fork, History, HistoryId};
 pub use holding::{HeldLogs, holding_logs};
 pub use reader::LogReader;
@@ -283,6 +284,7 @@ impl Log {
     ///
     /// # Errors
     /// Those of [`append`](Self::append).
+    #[inline]
     pub fn append_for(
         &self,
         completion: Completion,
@@ -290,11 +292,27 @@ impl Log {
         durability: Durability,
         effect: SpaceEffect,
     ) -> Result<Appended> {
+        self.append_sharing(completion, parts, &[], durability, effect)
+    }
+
+    /// As [`append_for`](Self::append_for), but a long part that is all of one of `owners` is not
+    /// copied. The log keeps that owner until the record is written.
+    ///
+    /// # Errors
+    /// Those of [`append`](Self::append).
+    pub fn append_sharing(
+        &self,
+        completion: Completion,
+        parts: &[&[u8]],
+        owners: &[Arc<Vec<u8>>],
+        durability: Durability,
+        effect: SpaceEffect,
+    ) -> Result<Appended> {
         let effect = match effect {
             SpaceEffect::Takes => self.shared.effect_by_caller(),
             SpaceEffect::Frees => Effect::Freeing,
         };
-        let appended = self.shared.append(parts, durability, effect, completion);
+        let appended = self.shared.append(parts, owners, durability, effect, completion);
         let (appended, commit) = self.trying_again(appended)?;
         match commit {
             Commit::Unneeded => {}

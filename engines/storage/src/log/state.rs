@@ -524,6 +524,7 @@ impl LogState {
         let buffer = self.buffer();
         let records = buffer.records;
         let time = buffer.frames.time();
+        let buffer_bytes = buffer.allocated_bytes();
         drop(buffer);
         stats
             .push("log_records", records)
@@ -531,6 +532,7 @@ impl LogState {
             .push("log_commits", load(&counters.commits))
             .push("log_syncs", load(&counters.syncs))
             .push("log_pending_bytes", self.pending_bytes())
+            .push("log_buffer_bytes", buffer_bytes as u64)
             .push("log_room_waits", load(&counters.room_waits))
             .push("log_waiters", self.waiters.len() as u64)
             .push("log_segments", self.segments().list.len() as u64)

@@ -18,6 +18,7 @@ mod damage;
 mod frames;
 mod histories;
 mod readers;
+mod shared_parts;
 mod space;
 mod times;
 mod trimming;

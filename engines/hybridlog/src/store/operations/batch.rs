@@ -217,7 +217,8 @@ impl Store {
             let hashes = names.clone().map(|name| name.hash.0);
             let writes = batch.writes.iter().map(|op| Change::from(op).made_at(now));
             let changes = writes.chain(edits.iter().map(PreparedEdit::change));
-            Attempt::Ok(journal.append_batch(hashes, changes, batch.logging())?)
+            let owners = batch.writes.shared_values();
+            Attempt::Ok(journal.append_batch(hashes, changes, owners, batch.logging())?)
         };
         let mut ticket = latch_and_append().inspect_err(|_| self.abandon_all(&steps))?;
         latches.mark_changed();
