@@ -102,12 +102,12 @@ impl Disk {
         let mut state = State { stored_bytes: copied_bytes, ..State::new(Form::Logged) };
         let mut position = hold.position();
         while position < end {
-            let (patches, next) = journal.read_patches(position, end, self.log_bytes).await?;
-            file.for_each_patched(&state, &patches, write).await?;
-            let stored_bytes = state.stored_bytes.max(patches.end());
+            let read = journal.read_patches(position, end, self.log_bytes).await?;
+            file.for_each_patched(&state, &read.patches, write).await?;
+            let stored_bytes = state.stored_bytes.max(read.patches.end());
             file.allocate(state.stored_bytes..stored_bytes)?;
             state.stored_bytes = stored_bytes;
-            position = next;
+            position = read.end;
         }
         // The copy may have a commit whose fence has failed.
         pool.check_writable()?;

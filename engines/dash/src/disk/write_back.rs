@@ -96,8 +96,8 @@ impl Disk {
             }
             log.committed(CommitTicket::at(end.0, Durability::Synced)).await?;
             pages.load_patched(pool).await?;
-            let (patches, _) = journal.read_patches(begin, end, u64::MAX).await?;
-            let backlog = Backlog { patches: &patches, end, pool_bytes };
+            let read = journal.read_patches(begin, end, u64::MAX).await?;
+            let backlog = Backlog { patches: &read.patches, end, pool_bytes };
             damaged = self.write_pages(log, pages.file(), backlog, |it| pages.is_lost(it)).await?;
             if damaged.is_empty() {
                 log.trim(end)?;

@@ -314,6 +314,8 @@ impl KvEngine for DashEngine {
         if let Some(files) = &self.files {
             let journal = journal(&self.store);
             stats.push("log_backlog_bytes", files.disk.backlog_bytes(journal));
+            let recovered_bytes = pool.pages().map_or(0, |it| it.recovered().allocated_bytes());
+            stats.push("job_buffer_bytes", journal.read_bytes() + recovered_bytes);
             journal.core().log().stats_into(&mut stats);
             if pool.medium() == Medium::Logged {
                 // Other programs may have freed space, and no writer may be left to notice.

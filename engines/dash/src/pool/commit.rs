@@ -79,7 +79,9 @@ impl Commit {
     /// Empties it for the next change.
     #[inline]
     pub(crate) fn clear(&mut self) {
-        let longest = self.stores.len().max(self.changes.len()).max(self.record.len());
+        let ranges = self.fresh.len() + self.erased.len();
+        let stores = self.early.len() + self.stores.len();
+        let longest = ranges.max(stores).max(self.changes.len()).max(self.record.len());
         if longest > KEPT_LEN_MAX {
             *self = Self::default();
         }

@@ -25,6 +25,35 @@ pub(crate) struct Journal {
     has_unreported: AtomicBool,
     /// The running checkpoints, which need the patches of all commits.
     captures: AtomicU32,
+    /// The memory of all [`ReadPatches`].
+    read_bytes: AtomicU64,
+}
+
+/// Patches that were read from the log. Their memory is counted while they exist.
+pub(crate) struct ReadPatches<'a> {
+    pub(crate) patches: Patches,
+    /// The end of their last record.
+    pub(crate) end: LogPosition,
+    _charge: Charge<'a>,
+}
+
+/// A part of a count of bytes.
+struct Charge<'a> {
+    total: &'a AtomicU64,
+    bytes: u64,
+}
+
+impl Charge<'_> {
+    fn grow_to(&mut self, bytes: u64) {
+        self.total.fetch_add(bytes - self.bytes, Ordering::Relaxed);
+        self.bytes = bytes;
+    }
+}
+
+impl Drop for Charge<'_> {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
 }
 
 impl Journal {
@@ -36,6 +65,7 @@ impl Journal {
             end: AtomicU64::new(end.0),
             has_unreported: AtomicBool::new(true),
             captures: AtomicU32::new(0),
+            read_bytes: AtomicU64::new(0),
         }
     }
 
@@ -82,7 +112,7 @@ impl Journal {
         }
         let mut marker = Commit { durability: Durability::Synced, ..Commit::default() };
         patches::begin_record(&mut marker);
-        let end = self.append(&marker, Durability::Synced)?;
+        let end = self.append(&mut marker, Durability::Synced)?;
         self.changes_end.store(end.0, Ordering::Release);
         self.has_unreported.store(false, Ordering::Relaxed);
         Ok(Some(end))
@@ -94,7 +124,7 @@ impl Journal {
         let start = self.core.log().begin_erasure()?;
         let mut marker = Commit::default();
         patches::begin_record(&mut marker);
-        self.append(&marker, Durability::Synced).map(|_| start)
+        self.append(&mut marker, Durability::Synced).map(|_| start)
     }
 
     /// Makes all commits log their patches, until as many calls of
@@ -133,26 +163,27 @@ impl Journal {
         self.append(commit, durability).map(|_| CommitTicket::NONE)
     }
 
-    fn append(&self, commit: &Commit, durability: Durability) -> Result<LogPosition> {
-        let end =
-            self.core.append(&[&commit.record, &commit.changes], durability, commit.effect)?.end;
+    fn append(&self, commit: &mut Commit, durability: Durability) -> Result<LogPosition> {
+        let Commit { record, changes, effect, .. } = commit;
+        let end = self.core.append_buffer(record, changes, durability, *effect)?.end;
         self.end.fetch_max(end.0, Ordering::AcqRel);
-        if !commit.changes.is_empty() {
+        if !changes.is_empty() {
             self.changes_end.fetch_max(end.0, Ordering::AcqRel);
         }
         Ok(end)
     }
 
     /// Reads the patches of the records from `from` on, up to the record that ends at `to`, but
-    /// little more than `bytes_max`. Returns them with the end of their last record.
+    /// little more than `bytes_max`.
     pub(crate) async fn read_patches(
         &self,
         from: LogPosition,
         to: LogPosition,
         bytes_max: u64,
-    ) -> Result<(Patches, LogPosition)> {
+    ) -> Result<ReadPatches<'_>> {
         let mut reader = self.core.log().retain(Some(from))?;
         let mut collector = PatchCollector::new(u64::MAX);
+        let mut charge = Charge { total: &self.read_bytes, bytes: 0 };
         let mut end = from;
         while end < to && end.0 - from.0 < bytes_max {
             let mut collect = |place: ferrokit_storage::Appended, record: &[u8]| {
@@ -163,7 +194,13 @@ impl Journal {
                 collector.add(place.end, record)
             };
             reader.next(READ_BYTES, &mut collect).await?;
+            charge.grow_to(collector.allocated_bytes());
         }
-        Ok((collector.finish(), end))
+        Ok(ReadPatches { patches: collector.finish(), end, _charge: charge })
+    }
+
+    /// The memory of the patches that write-backs and checkpoints have read.
+    pub(crate) fn read_bytes(&self) -> u64 {
+        self.read_bytes.load(Ordering::Relaxed)
     }
 }

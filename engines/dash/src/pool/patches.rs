@@ -15,6 +15,8 @@ use super::commit::Commit;
 use super::layout::{PAGE_BYTES, pages_of};
 
 const LENGTH_BYTES: usize = 4;
+/// Collected words lie in blocks of this size, so that none are copied as they grow.
+const BLOCK_BYTES: usize = 256 << 10;
 const PATCH_WORDS_MAX: u64 = (1 << 20) - 1;
 
 #[derive(Clone, Copy)]
@@ -90,7 +92,7 @@ pub(crate) fn malformed(position: LogPosition) -> Error {
 struct Piece {
     at: u64,
     len: u16,
-    /// Where [`Patches::bytes`] has its words. `None` for zeros.
+    /// Where [`Patches::blocks`] have its words. `None` for zeros.
     source: Option<usize>,
     /// The end of its record.
     position: LogPosition,
@@ -111,7 +113,6 @@ impl PatchCollector {
     /// Adds the record that ends at `position`.
     pub(crate) fn add(&mut self, position: LogPosition, record: &[u8]) -> Result<()> {
         let (mut rest, _) = split_record(position, record)?;
-        let Patches { bytes, pieces } = &mut self.patches;
         while !rest.is_empty() {
             let (head, words) = rest.split_first_chunk().ok_or_else(|| malformed(position))?;
             let head = Head::decode(*head);
@@ -126,13 +127,17 @@ impl PatchCollector {
             let mut at = head.at;
             while at < end {
                 let len = (PAGE_BYTES - at % PAGE_BYTES).min(end - at);
-                let source = (!head.is_zeros).then(|| bytes.len() + (at - head.at) as usize);
-                pieces.push(Piece { at, len: len as u16, source, position });
+                let keep = || self.patches.keep(&words[(at - head.at) as usize..][..len as usize]);
+                let source = (!head.is_zeros).then(keep);
+                self.patches.pieces.push(Piece { at, len: len as u16, source, position });
                 at += len;
             }
-            bytes.extend_from_slice(words);
         }
         Ok(())
+    }
+
+    pub(crate) fn allocated_bytes(&self) -> u64 {
+        self.patches.allocated_bytes()
     }
 
     pub(crate) fn finish(mut self) -> Patches {
@@ -144,12 +149,31 @@ impl PatchCollector {
 /// The stores of some log records.
 #[derive(Default)]
 pub(crate) struct Patches {
-    bytes: Vec<u8>,
+    blocks: Vec<Vec<u8>>,
     /// By page, and within a page in the order of the log.
     pieces: Vec<Piece>,
 }
 
 impl Patches {
+    /// Copies the words of a piece into a block. Returns their [source](Piece::source).
+    fn keep(&mut self, words: &[u8]) -> usize {
+        if self.blocks.last().is_none_or(|block| block.len() + words.len() > BLOCK_BYTES) {
+            self.blocks.push(Vec::with_capacity(BLOCK_BYTES));
+        }
+        let number = self.blocks.len() - 1;
+        let source = number * BLOCK_BYTES + self.blocks[number].len();
+        self.blocks[number].extend_from_slice(words);
+        source
+    }
+
+    fn kept(&self, source: usize, len: usize) -> &[u8] {
+        &self.blocks[source / BLOCK_BYTES][source % BLOCK_BYTES..][..len]
+    }
+
+    pub(crate) fn allocated_bytes(&self) -> u64 {
+        (self.blocks.len() * BLOCK_BYTES + self.pieces.capacity() * size_of::<Piece>()) as u64
+    }
+
     /// The numbers of the patched pages, in rising order.
     pub(crate) fn pages(&self) -> impl Iterator<Item = u64> {
         let pages = self.pieces.chunk_by(|a, b| a.at / PAGE_BYTES == b.at / PAGE_BYTES);
@@ -188,7 +212,7 @@ impl Patches {
         for piece in self.pieces_of(page).filter(|piece| is_wanted(piece.position)) {
             let target = &mut bytes[(piece.at % PAGE_BYTES) as usize..][..usize::from(piece.len)];
             match piece.source {
-                Some(source) => target.copy_from_slice(&self.bytes[source..][..target.len()]),
+                Some(source) => target.copy_from_slice(self.kept(source, target.len())),
                 None => target.fill(0),
             }
         }

@@ -42,6 +42,24 @@ fn an_opening_reads_only_the_header_and_a_read_repairs_one_segment() {
 }
 
 #[test]
+fn the_patches_in_memory_are_counted() {
+    let machine = SimMachine::new(1);
+    let db = Db::open(&machine.host(), "dash:data?log=8MiB");
+    let mut most_bytes = 0;
+    for number in 0..2000 {
+        db.put(number, &[7; 4096]);
+        while db.host.background.step() {
+            most_bytes = most_bytes.max(db.stat("job_buffer_bytes"));
+        }
+    }
+    assert!((2 << 20..9 << 20).contains(&most_bytes), "during a write-back: {most_bytes}");
+    assert_eq!(db.stat("job_buffer_bytes"), 0);
+    db.host.wait(db.engine.sync(Durability::Synced)).unwrap();
+    let db = Db::open(&machine.crash(CrashMode::DropUnsynced).host(), "dash:data?log=8MiB");
+    assert!(db.stat("job_buffer_bytes") >= db.stat("log_backlog_bytes") / 2, "after a crash");
+}
+
+#[test]
 fn a_closed_pool_has_its_counts() {
     let host = SimMachine::new(1).host();
     let db = Db::open(&host, URL);

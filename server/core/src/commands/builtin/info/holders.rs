@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use ferrokit_engine::Stats;
+
 use super::Text;
 use crate::commands::Services;
 use crate::commands::builtin::memory::AllocatorUsage;
@@ -42,11 +44,16 @@ fn holders(
     }
     add("requests", server.request_memory.reserved() as u64);
     add("program", server.persistence.startup_bytes());
+    let engine = engine_stats(server);
+    // These lie on the heap, and are no part of `memory_bytes`.
+    for buffers in ["log_buffer_bytes", "job_buffer_bytes"] {
+        add("engine", engine.get(buffers).unwrap_or(0));
+    }
     let named: u64 = holders.values().sum();
     let AllocatorUsage { allocated, active, .. } = allocator;
-    let mapped = mapped_by_engine(server);
+    let mapped = engine.get("memory_bytes");
     // An engine without maps of its own gets what no other holder has, as the data does in Redis.
-    holders.insert("engine", mapped.unwrap_or(allocated.saturating_sub(named)));
+    *holders.entry("engine").or_default() += mapped.unwrap_or(allocated.saturating_sub(named));
     // Pages that the allocator has never touched take no memory. Neither does what a request has
     // reserved but not taken, and it will come out of the free blocks.
     let pages = active.min(process.anonymous_bytes.saturating_sub(mapped.unwrap_or(0)));
@@ -67,7 +74,6 @@ fn of_tenant(services: &Services, add: &mut impl FnMut(&'static str, u64)) {
     }
 }
 
-fn mapped_by_engine(server: &Services) -> Option<u64> {
-    let is_open = !server.persistence.is_loading();
-    is_open.then(|| server.persistence.engine().stats().get("memory_bytes")).flatten()
+fn engine_stats(server: &Services) -> Stats {
+    if server.persistence.is_loading() { Stats::new() } else { server.persistence.engine().stats() }
 }
