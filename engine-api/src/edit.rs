@@ -83,6 +83,23 @@ impl Edit {
         self
     }
 
+    /// Returns the edited value, as [`Splices::apply`] makes it. If the last splice appends more
+    /// bytes than the value has, the result takes over the edit's buffer.
+    pub fn into_result(self, mut value: Vec<u8>) -> Vec<u8> {
+        let mut rest = &self.encoded[..];
+        while let Some(splice) = take_splice(&mut rest) {
+            let appends = rest.is_empty() && splice.offset == value.len();
+            if appends && splice.inserted.len() > value.len() {
+                let start = self.encoded.len() - splice.inserted.len();
+                let mut result = self.encoded;
+                result.splice(..start, value);
+                return result;
+            }
+            splice.apply(&mut value);
+        }
+        value
+    }
+
     /// Removes all splices, and keeps the buffer.
     pub fn clear(&mut self) {
         self.encoded.clear();
@@ -208,6 +225,16 @@ mod tests {
         assert_eq!((effect.len, effect.len_max), (1, usize::MAX));
     }
 
+    #[test]
+    fn a_long_append_becomes_the_result_without_a_copy() {
+        let mut edit = Edit::new();
+        edit.write(0, b"A").write(3, &[7; 100]);
+        let buffer = edit.splices().as_bytes().as_ptr();
+        let result = edit.into_result(b"abc".to_vec());
+        assert_eq!(result, [&b"Abc"[..], &[7; 100]].concat());
+        assert_eq!(result.as_ptr(), buffer);
+    }
+
     proptest! {
         #[test]
         fn splices_act_as_those_of_a_vector(
@@ -226,6 +253,7 @@ mod tests {
             let effect = edit.splices().effect(value.len());
             let mut written = value.clone();
             prop_assert!(writes.splices().effect(value.len()).only_writes);
+            prop_assert_eq!(&edit.clone().into_result(value.clone()), &expected);
             edit.splices().apply(&mut value);
             writes.splices().apply(&mut written);
             prop_assert_eq!((&value, effect.len), (&expected, expected.len()));

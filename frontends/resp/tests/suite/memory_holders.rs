@@ -96,36 +96,41 @@ fn requests_get_only_what_the_process_leaves_of_the_budget() {
     client.check(grow, ":6000001\r\n");
 }
 
+const LONG_BYTES: u64 = 8 * MIB;
+
+/// Returns how often a last argument of [`LONG_BYTES`] was in the allocator's memory at once.
+fn copies_of_long_argument(client: &mut Client, command: &str) -> u64 {
+    let long = "v".repeat(LONG_BYTES as usize);
+    client.ask("CONFIG RESETSTAT");
+    let before = Memory::of(client).field("allocator_allocated");
+    client.send(&request(&Vec::from_iter(command.split(' ').chain([&*long]))));
+    assert!(!matches!(client.read_value(), Value::Error(_)), "{command}");
+    let peak = Memory::of(client).field("allocator_allocated_peak") - before;
+    (peak + LONG_BYTES / 2) / LONG_BYTES
+}
+
 #[test]
-fn a_long_element_is_held_by_the_input_its_page_and_the_log() {
-    const LEN: u64 = 8 * MIB;
-    let long = "v".repeat(LEN as usize);
-    let (server, _directory) = start("hybridlog:{}", &[]);
-    let mut client = server.client();
-    client.ask("RPUSH short a b c");
+fn a_long_value_is_held_at_most_twice_on_its_way_in() {
     for command in [
         "SET s",
+        "MSET short v s",
         "APPEND a",
+        "SETRANGE a 0",
         "RPUSH l",
-        "RPUSH l",
+        "RPUSH paged",
         "LSET short 1",
+        "LSET paged 1",
+        "LINSERT paged BEFORE element",
         "HSET h a",
-        "HSET h b",
-        "XADD x * f",
+        "SADD s",
         "XADD x * f",
     ] {
-        client.ask("CONFIG RESETSTAT");
-        let before = Memory::of(&mut client).field("allocator_allocated");
-        client.send(&request(&Vec::from_iter(command.split(' ').chain([&*long]))));
-        assert!(!matches!(client.read_value(), Value::Error(_)), "{command}");
-        let peak = Memory::of(&mut client).field("allocator_allocated_peak") - before;
-        let copies = match command {
-            "SET s" => 2,
-            "APPEND a" => 4,
-            _ => 3,
-        };
-        // What the server still frees of the last command hides a little of this one.
-        assert!((LEN / 2..copies * LEN + LEN / 2).contains(&peak), "{command}: {peak}");
+        // The buffer that the log keeps after a command would hide a copy of the next one.
+        let (server, _directory) = start("hybridlog:{}", &[]);
+        let mut client = server.client();
+        client.ask("RPUSH short a b c");
+        client.ask(&format!("RPUSH paged{}", " element".repeat(5000)));
+        assert_eq!(copies_of_long_argument(&mut client, command), 2, "{command}");
     }
 }
 

@@ -359,7 +359,7 @@ impl Collection<'_> {
         let written = store.commit_batch(&mut batch, record, options).await;
         batch.clear();
         self.draft.batch = batch;
-        long_pages.into_iter().for_each(|page| self.draft.take_back(page));
+        self.draft.end_lending(long_pages, written.is_ok());
         match written {
             // The head has expired since it was read, and takes the command's changes with it.
             Err(error) if error.kind() == ErrorKind::NotFound && self.expire_at.is_some() => {

@@ -10,7 +10,7 @@ use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 
 use super::Collection;
-use super::tree::{Capacity, NODE_BYTES_MAX, Tree, Visit};
+use super::tree::{Capacity, NODE_BYTES_MAX, Tree, Visit, owned_if_long};
 use crate::concurrency::Boxed;
 use crate::drafts::Place;
 use crate::layout::element::{Element, Encoded, elements, len_of_first};
@@ -161,7 +161,7 @@ impl Deque {
     pub(crate) fn push_encoded(
         collection: &mut Collection<'_>,
         end: End,
-        encoded: Encoded,
+        mut encoded: Encoded,
     ) -> impl Future<Output = Result<()>> {
         compiled_once(async move {
             let buffer = *end.buffer().section(collection);
@@ -174,9 +174,8 @@ impl Deque {
                 Box::pin(spill(collection, end, buffer.count * 7 / 8)).await?;
             }
             if !is_buffered {
-                return MIDDLE
-                    .insert(collection, end.ranks(0, MIDDLE.len(collection)).start, &encoded, 1)
-                    .await;
+                let rank = end.ranks(0, MIDDLE.len(collection)).start;
+                return MIDDLE.insert(collection, rank, owned_if_long(&mut encoded), 1).await;
             }
             splice_buffer(
                 collection,
@@ -196,8 +195,10 @@ impl Deque {
         value: &[u8],
     ) -> Result<()> {
         spill_around(collection, rank).await?;
-        let encoded = Element::new(&[], value).encode();
-        MIDDLE.insert(collection, rank - FRONT.len(collection), &encoded, 1).await
+        let mut encoded = Element::new(&[], value).encode();
+        MIDDLE
+            .insert(collection, rank - FRONT.len(collection), owned_if_long(&mut encoded), 1)
+            .await
     }
 
     /// Inserts an element whose key belongs before a rank.
@@ -329,7 +330,9 @@ async fn spill(collection: &mut Collection<'_>, end: End, count: usize) -> Resul
     let bytes = collection.draft.bytes(Place::Section(buffer.0));
     let moved = bytes[len_of_first(ranks.start, bytes)..len_of_first(ranks.end, bytes)].to_vec();
     buffer.remove_range(collection, ranks).await?;
-    MIDDLE.insert(collection, end.ranks(0, MIDDLE.len(collection)).start, &moved, count).await
+    MIDDLE
+        .insert(collection, end.ranks(0, MIDDLE.len(collection)).start, moved[..].into(), count)
+        .await
 }
 
 /// Moves short elements from an end of the tree to its empty buffer.

@@ -74,7 +74,7 @@ impl Tree {
         for (done, (key, value)) in pairs.enumerate() {
             let encoded = Element::new(key.as_ref(), value).encode();
             if count == RUN_ELEMENTS_MAX || count > 0 && run.len() + encoded.len() > bytes_max {
-                self.insert(collection, self.len(collection), &run, count).await?;
+                self.insert(collection, self.len(collection), run[..].into(), count).await?;
                 run.clear();
                 count = 0;
             }
@@ -83,7 +83,7 @@ impl Tree {
             collection.pace(done).await;
         }
         if count > 0 {
-            self.insert(collection, self.len(collection), &run, count).await?;
+            self.insert(collection, self.len(collection), run[..].into(), count).await?;
         }
         Ok(())
     }

@@ -3,6 +3,8 @@
 //! No reader can reach these pages before the commit. Without a commit they are orphans, which the
 //! reclaimer deletes once the key is no longer locked.
 
+use std::sync::Arc;
+
 use ferrokit_engine::EditBatch;
 use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
@@ -12,7 +14,7 @@ use super::Collection;
 use crate::concurrency::Boxed;
 use crate::concurrency::pace::give_way;
 use crate::db::Db;
-use crate::drafts::{Buffer, Change, UNCOPIED_BYTES_MIN};
+use crate::drafts::{Buffer, Change, LentPage, UNCOPIED_BYTES_MIN};
 use crate::layout::keyspaces::{OWNERS, PAGES};
 use crate::store::Store;
 use crate::write_path::{WRITTEN_AHEAD_BYTES, Write};
@@ -76,7 +78,9 @@ impl<'c> Collection<'c> {
             return Err(store.too_long(self.key));
         }
         self.admit_growth()?;
-        let written = unseen(self.write_new_pages()).await;
+        let mut long_pages = Vec::new();
+        let written = unseen(self.write_new_pages(&mut long_pages)).await;
+        self.draft.end_lending(long_pages, written.is_ok());
         store.reclaimer().note_pages(self.draft.header.id);
         written?;
         for buffer in self.draft.buffers.iter_mut().filter(|it| it.change != Change::None) {
@@ -87,7 +91,8 @@ impl<'c> Collection<'c> {
         Ok(())
     }
 
-    fn write_new_pages(&self) -> Boxed<'_, ()> {
+    /// Adds the pages that it takes out of the draft to `long_pages`.
+    fn write_new_pages<'a>(&'a mut self, long_pages: &'a mut Vec<LentPage>) -> Boxed<'a, ()> {
         Box::pin(async move {
             let store = self.db.store;
             let id = self.draft.header.id;
@@ -96,29 +101,33 @@ impl<'c> Collection<'c> {
             let mut batch = EditBatch::new();
             let mut batch_bytes = 0;
             batch.writes.put(OWNERS, &id.to_be_bytes(), self.key, None);
-            for (number, buffer) in self.draft.changed_pages() {
-                let is_long = buffer.bytes.len() >= UNCOPIED_BYTES_MIN;
-                // The order of the pages must stay, so that a crash leaves no gap.
-                if batch_bytes >= WRITTEN_AHEAD_BYTES || is_long {
+            // The order of the pages must stay, so that a crash leaves no gap.
+            for index in 0..self.draft.page_count() {
+                let (number, buffer) = self.draft.page_at(index);
+                if buffer.change == Change::None {
+                    continue;
+                }
+                if batch_bytes >= WRITTEN_AHEAD_BYTES || buffer.bytes.len() >= UNCOPIED_BYTES_MIN {
                     store.commit(Write::EditBatch(&batch), &options).await?;
                     batch.clear();
                     batch_bytes = 0;
                     give_way().await;
                 }
                 let key = number.key(id);
+                batch_bytes += key.len() + buffer.bytes.len();
+                if let Some(page) = self.draft.lend_if_long(index) {
+                    batch.writes.put_shared(PAGES, &key, Arc::clone(&page.bytes), None);
+                    long_pages.push(page);
+                    continue;
+                }
+                let (_, buffer) = self.draft.page_at(index);
                 match buffer.splices().filter(|_| takes_edits) {
                     Some(splices) => _ = batch.edit(PAGES, &key, splices, None),
                     None if buffer.change == Change::Removed => {
                         _ = batch.writes.delete(PAGES, &key)
                     }
-                    None if is_long => {
-                        store
-                            .commit(Write::put(PAGES, &key, &buffer.bytes, None), &options)
-                            .await?;
-                    }
                     None => _ = batch.writes.put(PAGES, &key, &buffer.bytes, None),
                 }
-                batch_bytes += key.len() + buffer.bytes.len();
             }
             store.commit(Write::EditBatch(&batch), &options).await?;
             Ok(())

@@ -141,7 +141,7 @@ impl<'s> Db<'s> {
         let pending = self.pending(key).filter(|it| !Entry::is_expired_at(it.expire_at, now));
         let Some(pending) = pending else { return Ok(false) };
         let entry = |value| Entry { value, expire_at: pending.expire_at, sequence: None };
-        match (&pending.value, &pending.edit) {
+        match (pending.value.as_deref(), &pending.edit) {
             (None, None) => return Ok(false),
             (Some(value), _) => visit(Parts::of(entry(value), spans)),
             (None, Some(PendingEdit { edit, len })) => {
@@ -246,8 +246,8 @@ impl<'s> Db<'s> {
         let Some(overlay) = self.overlay.as_deref_mut() else { return Ok(true) };
         let pending = overlay.write_to(self.keyspace, key);
         pending.expire_at = expire_at;
-        pending.value = value.or(pending.value.take());
-        pending.value.iter_mut().for_each(|value| edit.splices().apply(value));
+        pending.value = value.map(Into::into).or(pending.value.take());
+        pending.value.iter_mut().for_each(|value| edit.splices().apply(value.to_mut()));
         let mut all = pending.edit.take().map(|it| it.edit).unwrap_or_default();
         pending.edit = commits_edit.then(|| {
             all.extend(edit.splices());

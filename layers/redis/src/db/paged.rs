@@ -3,6 +3,8 @@
 //! A new page follows its owner record, and the head follows the page. So a crash in between leaves
 //! only an orphan. An old page is deleted in the batch that replaces its head.
 
+use std::sync::Arc;
+
 use ferrokit_engine::{
     Edit, EditValue, KeyspaceId, Offset, Parts, Span, UnixMillis, Update, WriteBatch, WriteOptions,
 };
@@ -59,6 +61,29 @@ impl Found {
 
 /// A value in its stored form, with its expiry.
 type Stored<'a> = (&'a [u8], Option<UnixMillis>);
+
+/// The stored form of a value that is about to be put.
+enum NewValue<'a> {
+    Lent(&'a [u8]),
+    /// The engine's log can keep it in place of a copy.
+    Owned(Vec<u8>),
+}
+
+impl NewValue<'_> {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Lent(bytes) => bytes,
+            Self::Owned(bytes) => bytes,
+        }
+    }
+
+    fn into_vec(self) -> Vec<u8> {
+        match self {
+            Self::Lent(bytes) => bytes.to_vec(),
+            Self::Owned(bytes) => bytes,
+        }
+    }
+}
 
 impl Db<'_> {
     /// Reads spans of a key that has just shown a head, and returns whether the key exists.
@@ -198,12 +223,17 @@ impl Db<'_> {
 
     /// Stores a value that [needs a page](Self::needs_page). Returns whether the key existed.
     #[cold]
-    pub(crate) fn put_paged<'a>(&'a mut self, key: &'a [u8], new: Stored<'a>) -> Boxed<'a, bool> {
+    pub(crate) fn put_paged<'a>(
+        &'a mut self,
+        key: &'a [u8],
+        (stored, expire_at): Stored<'a>,
+    ) -> Boxed<'a, bool> {
         Box::pin(async move {
             let mut lock = self.lock_key(key).await;
             let mut db = self.within(&mut lock.scope);
             let found = unless_damaged(db.peek_string_head(key).await)?;
-            db.put_claimed(key, new, found.and_then(|found| found.head())).await?;
+            let old = found.and_then(|found| found.head());
+            db.put_claimed(key, NewValue::Lent(stored), expire_at, old).await?;
             self.commit(lock.scope).await?;
             Ok(found.is_none_or(|found| found.exists()))
         })
@@ -232,7 +262,7 @@ impl Db<'_> {
                 }
                 let expire_at = expiry.applied_to(before.flatten());
                 note_bytes(stored.len());
-                db.put_claimed(key, (stored, expire_at), head).await?;
+                db.put_claimed(key, NewValue::Lent(stored), expire_at, head).await?;
                 decision.update = Update::Put { expire_at };
             }
             self.commit(lock.scope).await?;
@@ -280,7 +310,7 @@ impl Db<'_> {
             db.begin_direct_write(update)?;
             match update {
                 Update::Put { expire_at } => {
-                    db.put_claimed(key, (&out, expire_at), found.head()).await?;
+                    db.put_claimed(key, NewValue::Owned(out), expire_at, found.head()).await?;
                 }
                 Update::Delete if found.exists() => db.write_entry(key, None, found.head()).await?,
                 Update::Delete | Update::Keep => {}
@@ -349,7 +379,7 @@ impl Db<'_> {
                 db.begin_direct_write(update)?;
                 match update {
                     Update::Put { expire_at } => {
-                        if !db.apply_edit(key, (found, len), &edit, expire_at).await? {
+                        if !db.apply_edit(key, (found, len), edit, expire_at).await? {
                             continue;
                         }
                     }
@@ -383,7 +413,7 @@ impl Db<'_> {
         &mut self,
         key: &[u8],
         (found, len): (Found, usize),
-        edit: &Edit,
+        edit: Edit,
         expire_at: Option<UnixMillis>,
     ) -> Result<bool> {
         self.store.engine().capabilities().check_edit("edit", key, edit.splices(), len)?;
@@ -392,7 +422,7 @@ impl Db<'_> {
         let id = match found {
             Found::Paged(head) if edit.splices().as_bytes().is_empty() => Some(head.id),
             Found::Paged(head) if self.overlay.is_some() && self.pages_strings() => {
-                self.edit_page(head.id, len, edit).await?;
+                self.edit_page(head.id, len, &edit).await?;
                 Some(head.id)
             }
             Found::Paged(head) => {
@@ -402,13 +432,13 @@ impl Db<'_> {
             Found::Inline if !self.peek_entry_parts(key, &[Span::ALL], &mut copy).await? => {
                 return Ok(false);
             }
-            Found::Inline | Found::Absent => self.move_out(key, &value, edit).await?,
+            Found::Inline | Found::Absent => self.move_out(key, &value, &edit).await?,
         };
         if let Some(id) = id {
             self.write_entry(key, Some((&StringHead::encode(id), expire_at)), None).await?;
         } else {
-            edit.splices().apply(&mut value);
-            self.put_claimed(key, (&value, expire_at), found.head()).await?;
+            let edited = NewValue::Owned(edit.into_result(value));
+            self.put_claimed(key, edited, expire_at, found.head()).await?;
         }
         Ok(true)
     }
@@ -433,7 +463,7 @@ impl Db<'_> {
             return Ok(None);
         }
         let id = self.register_page(key).await?;
-        self.put_page(id, stored).await?;
+        self.put_page(id, NewValue::Lent(stored)).await?;
         self.edit_page(id, stored.len(), edit).await?;
         Ok(Some(id))
     }
@@ -442,9 +472,11 @@ impl Db<'_> {
     async fn put_claimed(
         &mut self,
         key: &[u8],
-        (stored, expire_at): Stored<'_>,
+        value: NewValue<'_>,
+        expire_at: Option<UnixMillis>,
         old: Option<StringHead>,
     ) -> Result<()> {
+        let stored = value.bytes();
         self.store.admit_write(stored.len())?;
         if !self.needs_page(key, stored) {
             return self.write_entry(key, Some((stored, expire_at)), old).await;
@@ -456,7 +488,7 @@ impl Db<'_> {
                 None => self.register_page(key).await?,
             };
             if let Some(overlay) = self.overlay.as_deref_mut() {
-                overlay.put(PAGES, &first_page_key(id), stored, None);
+                overlay.put_owned(PAGES, &first_page_key(id), value.into_vec(), None);
             }
             let head = StringHead::encode(id);
             return self.write_entry(key, Some((&head, expire_at)), still_read).await;
@@ -467,13 +499,13 @@ impl Db<'_> {
         if let Some(old) = old.filter(is_reusable) {
             let name = (KeyHash::of(self.keyspace, key), self.keyspace, key);
             let _under_way = self.store.stripes().write_claimed([name]);
-            self.put_page(old.id, stored).await?;
+            self.put_page(old.id, value).await?;
             expire_at.into_iter().for_each(|at| self.store.note_expiry(self.keyspace, key, at));
             return Ok(());
         }
         // One batch of the old page and its new head would need a copy of the value.
         let id = self.register_page(key).await?;
-        self.put_page(id, stored).await?;
+        self.put_page(id, value).await?;
         self.write_entry(key, Some((&StringHead::encode(id), expire_at)), old).await
     }
 
@@ -554,10 +586,17 @@ impl Db<'_> {
     }
 
     /// Writes a page to the engine, also from within a transaction.
-    async fn put_page(&mut self, id: CollectionId, stored: &[u8]) -> Result<()> {
+    async fn put_page(&mut self, id: CollectionId, value: NewValue<'_>) -> Result<()> {
         let page = first_page_key(id);
         let options = self.page_options();
-        let put = self.store.commit(Write::put(PAGES, &page, stored, None), &options).await?;
+        let mut batch = WriteBatch::new();
+        let write = match value {
+            NewValue::Lent(stored) => Write::put(PAGES, &page, stored, None),
+            NewValue::Owned(stored) => {
+                Write::Batch(batch.put_shared(PAGES, &page, Arc::new(stored), None))
+            }
+        };
+        let put = self.store.commit(write, &options).await?;
         self.tally.join(put.ticket);
         Ok(())
     }

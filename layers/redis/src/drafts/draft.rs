@@ -1,5 +1,6 @@
 //! [`Draft`]: the head and the pages that a command has read, with its changes to them.
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
@@ -325,10 +326,28 @@ impl Draft {
         self.revision += u64::from(change != Change::None);
         self.copied_bytes += bytes.len();
         self.buffers[index].reset(bytes, change);
+        self.reserve_if_grown();
+        Place::Page(index)
+    }
+
+    /// Replaces a page. Owned bytes are not copied.
+    pub(crate) fn move_into_page(&mut self, number: PageNumber, bytes: Cow<'_, [u8]>) {
+        let Cow::Owned(owned) = bytes else {
+            self.set_page(number, &bytes, Change::Replaced);
+            return;
+        };
+        if let Place::Page(index) = self.set_page(number, &[], Change::Replaced) {
+            self.copied_bytes += owned.len();
+            self.buffers[index].bytes = owned;
+            self.reserve_if_grown();
+        }
+    }
+
+    #[inline]
+    fn reserve_if_grown(&mut self) {
         if self.copied_bytes - self.reserved_at > UNRESERVED_BYTES.max(self.memory.bytes() / 32) {
             self.reserve();
         }
-        Place::Page(index)
     }
 
     /// Pages that were read first and changed afterwards have yet to reserve the copies of their commit.
@@ -466,25 +485,45 @@ impl Draft {
         Box::new(contents)
     }
 
-    /// Takes out the long pages that are written whole. They count as unchanged until they are
-    /// [back](Self::take_back).
+    /// Takes out the long pages that are written whole. They count as unchanged until
+    /// [`end_lending`](Self::end_lending).
     #[inline]
     pub(crate) fn lend_long_pages(&mut self) -> Vec<LentPage> {
         if self.copied_bytes < UNCOPIED_BYTES_MIN {
             return Vec::new();
         }
-        let pages = self.numbers.iter().copied().zip(&mut self.buffers);
-        pages
-            .filter(|(_, it)| it.change == Change::Replaced && it.bytes.len() >= UNCOPIED_BYTES_MIN)
-            .map(|(number, page)| LentPage { number, bytes: Arc::new(take(page).bytes) })
-            .collect()
+        (0..self.numbers.len()).filter_map(|index| self.lend_if_long(index)).collect()
     }
 
-    pub(crate) fn take_back(&mut self, LentPage { number, bytes }: LentPage) {
-        if let Some(index) = self.index_of(number) {
-            self.buffers[index].bytes = Arc::unwrap_or_clone(bytes);
-            self.buffers[index].change = Change::Replaced;
+    /// The same for one page, whose index is below [`page_count`](Self::page_count).
+    pub(crate) fn lend_if_long(&mut self, index: usize) -> Option<LentPage> {
+        let page = &mut self.buffers[index];
+        let is_long = page.change == Change::Replaced && page.bytes.len() >= UNCOPIED_BYTES_MIN;
+        is_long.then(|| LentPage { number: self.numbers[index], bytes: Arc::new(take(page).bytes) })
+    }
+
+    /// Takes lent pages back, unless the engine has all changes now. Its log may then still hold
+    /// them, so the draft [drops its pages](Self::drop_pages) instead of copying these.
+    #[inline]
+    pub(crate) fn end_lending(&mut self, pages: Vec<LentPage>, is_written: bool) {
+        if is_written && !pages.is_empty() {
+            // The draft has none of the resident pages, so they stay valid.
+            let resident = self.resident.take();
+            self.drop_pages();
+            self.resident = resident;
+            return;
         }
+        for LentPage { number, bytes } in pages {
+            if let Some(index) = self.index_of(number) {
+                self.buffers[index].bytes = Arc::unwrap_or_clone(bytes);
+                self.buffers[index].change = Change::Replaced;
+            }
+        }
+    }
+
+    /// The page at an index below [`page_count`](Self::page_count).
+    pub(crate) fn page_at(&self, index: usize) -> (PageNumber, &Buffer) {
+        (self.numbers[index], &self.buffers[index])
     }
 
     pub(crate) fn is_changed(&self) -> bool {

@@ -8,7 +8,9 @@ mod sharing;
 mod size;
 
 pub(crate) use self::description::Description;
-pub(crate) use self::draft::{Buffer, Change, Draft, LentDraft, Place, UNCOPIED_BYTES_MIN};
+pub(crate) use self::draft::{
+    Buffer, Change, Draft, LentDraft, LentPage, Place, UNCOPIED_BYTES_MIN,
+};
 pub(crate) use self::resident::{Budget, ResidentPages};
 pub use self::sharing::{CombinedWrite, Ending, KeptRead};
 pub(crate) use self::sharing::{OpenWrite, ReadSource, Sharing};

@@ -62,6 +62,16 @@ impl<'a> Element<'a> {
     }
 }
 
+/// Encodes an element in the buffer of its value, which should have room for the key and the lengths.
+pub(crate) fn encode_in_place(key: &[u8], mut value: Vec<u8>) -> Encoded {
+    let mut start = Vec::new();
+    push_number(&mut start, key.len() as u64);
+    push_number(&mut start, value.len() as u64 * 2);
+    start.extend_from_slice(key);
+    value.splice(..0, start);
+    Encoded::from_vec(value)
+}
+
 /// Returns the elements of a page, each with the range of its bytes.
 #[inline]
 pub(crate) fn elements(bytes: &[u8]) -> Elements<'_> {

@@ -8,6 +8,7 @@
 //! reference = node (4) page_len (4) [key_len (4) key_hash (4)]        little-endian
 //! ```
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use ferrokit_primitives::compiled_once;
@@ -106,11 +107,11 @@ pub(super) async fn store(
     value: &[u8],
 ) -> Result<Encoded> {
     let is_key_long = key.len() > KEY_BYTES_MAX;
-    let joined = if is_key_long { [key, value].concat() } else { Vec::new() };
-    let page = if is_key_long { &joined } else { value };
-    let node = collection.allocate(page).await?;
+    let page = if is_key_long { Cow::Owned([key, value].concat()) } else { Cow::Borrowed(value) };
+    let node = collection.allocate(&[]).await?;
     collection.draft.header.outside_bytes += page.len();
     let mut words = SmallVec::<[u32; 4]>::from_slice(&[node, page.len() as u32]);
+    collection.draft.move_into_page(PageNumber(PageKind::Node, node), page);
     if is_key_long {
         words.extend([key.len() as u32, buckets::hash(collection, key)]);
     }

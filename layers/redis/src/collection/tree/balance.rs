@@ -1,5 +1,6 @@
 //! Splits and merges of the nodes of a [`Tree`].
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use ferrokit_protocol::refusal::Result;
@@ -98,11 +99,11 @@ impl Tree {
         collection: &'a mut Collection<'_>,
         leaf: &'a mut Leaf,
         range: Range<usize>,
-        encoded: &'a [u8],
+        encoded: Cow<'a, [u8]>,
         end: Option<End>,
     ) -> Boxed<'a, ()> {
         Box::pin(async move {
-            let first_key = elements(encoded).next().map_or(&[][..], |(_, first)| first.key);
+            let first_key = elements(&encoded).next().map_or(&[][..], |(_, first)| first.key);
             let last = elements(collection.draft.bytes(leaf.place)).last();
             let last_key = last.map_or(&[][..], |(_, last)| last.key);
             // Only a list gets a new first leaf: the link of the old one has no key to be found by.
@@ -114,19 +115,20 @@ impl Tree {
             {
                 // A tree that grows at an end leaves full leaves behind, and logs no element twice.
                 let child = Child {
-                    node: collection.allocate(encoded).await?,
-                    count: elements(encoded).count(),
+                    node: collection.allocate(&[]).await?,
+                    count: elements(&encoded).count(),
                 };
                 link.set_count(collection, link.child.count - child.count);
                 let at = if end == End::Front { link.range.start } else { link.range.end };
                 collection.draft.splice(link.parent, at..at, &child.encode(least_key));
+                collection.draft.move_into_page(child.page(), encoded);
                 return self.split_upwards(collection, leaf, link.parent, Level::Inner).await;
             }
-            if encoded.len() >= UNCOPIED_BYTES_MIN && elements(encoded).count() == 1 {
+            if encoded.len() >= UNCOPIED_BYTES_MIN && elements(&encoded).count() == 1 {
                 return self.split_around(collection, leaf, range, encoded).await;
             }
             let place = leaf.place;
-            collection.draft.splice(place, range, encoded);
+            collection.draft.splice(place, range, &encoded);
             self.split_upwards(collection, leaf, place, Level::Leaf).await
         })
     }
@@ -138,7 +140,7 @@ impl Tree {
         collection: &mut Collection<'_>,
         leaf: &mut Leaf,
         range: Range<usize>,
-        long: &[u8],
+        long: Cow<'_, [u8]>,
     ) -> Result<()> {
         let bytes = collection.draft.bytes(leaf.place);
         let len = bytes.len();
@@ -147,18 +149,27 @@ impl Tree {
         let mut link = leaf.path.pop();
         let mut links = Vec::new();
         let mut last_key = None;
-        for piece in [&before[..], long, &behind[..]].into_iter().filter(|it| !it.is_empty()) {
+        let mut long_page = None;
+        let pieces = [(&before[..], false), (&long[..], true), (&behind[..], false)];
+        for (piece, is_long) in pieces.into_iter().filter(|(piece, _)| !piece.is_empty()) {
             let keys = || elements(piece).map(|(_, element)| element.key);
             let count = keys().count();
-            if let (Some(link), None) = (&mut link, last_key) {
-                collection.draft.set_page(link.child.page(), piece, Change::Replaced);
+            let copied = if is_long { &[] } else { piece };
+            let page = if let (Some(link), None) = (&mut link, last_key) {
+                collection.draft.set_page(link.child.page(), copied, Change::Replaced);
                 link.set_count(collection, count);
+                link.child.page()
             } else {
                 let least_key = last_key.zip(keys().next()).map(|(last, key)| separator(last, key));
-                let child = Child { node: collection.allocate(piece).await?, count };
+                let child = Child { node: collection.allocate(copied).await?, count };
                 links.extend_from_slice(&child.encode(least_key.unwrap_or_default()));
-            }
+                child.page()
+            };
+            long_page = long_page.or(is_long.then_some(page));
             last_key = keys().last();
+        }
+        if let Some(page) = long_page {
+            collection.draft.move_into_page(page, long);
         }
         let (parent, replaced) = match link {
             Some(link) => (link.parent, link.range.end..link.range.end),

@@ -3,6 +3,7 @@
 //! A split leaves a long element alone in its leaf. The start has enough of its key for a
 //! comparison. So searches, removals and insertions beside the element do not copy it.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use ferrokit_protocol::refusal::Result;
@@ -94,17 +95,17 @@ impl Tree {
         leaf: &'a mut Leaf,
         long: &'a LongLeaf,
         side: End,
-        encoded: &'a [u8],
+        encoded: Cow<'a, [u8]>,
     ) -> Boxed<'a, ()> {
         Box::pin(async move {
             let link = leaf.path.pop().ok_or_else(|| collection.damaged())?;
-            let count = elements(encoded).count();
-            let new = Child { node: collection.allocate(encoded).await?, count };
+            let count = elements(&encoded).count();
+            let new = Child { node: collection.allocate(&[]).await?, count };
             let section = &mut collection.draft.header.sections[self.0];
             section.count += count;
             section.weight += encoded.len();
             leaf.count_in(collection, count.cast_signed());
-            let mut keys = elements(encoded).map(|(_, element)| element.key);
+            let mut keys = elements(&encoded).map(|(_, element)| element.key);
             let long_key = long.element().key;
             if side == End::Back {
                 let least_key = just_above(long_key, keys.next().unwrap_or_default());
@@ -117,6 +118,7 @@ impl Tree {
                 links.extend_from_slice(&link.child.encode(least_key));
                 collection.draft.splice(link.parent, link.range, &links);
             }
+            collection.draft.move_into_page(new.page(), encoded);
             self.split_upwards(collection, leaf, link.parent, Level::Inner).await
         })
     }

@@ -9,6 +9,7 @@ mod descent;
 mod detach;
 mod long_leaf;
 
+use std::borrow::Cow;
 use std::ops::{ControlFlow, Range};
 
 use ferrokit_primitives::compiled_once;
@@ -22,7 +23,8 @@ pub(crate) use self::descent::{children, replace_children};
 use self::long_leaf::ROOT_BYTES_MAX;
 use super::Collection;
 use super::deque::End;
-use crate::layout::element::{Element, element_at, elements};
+use crate::drafts::UNCOPIED_BYTES_MIN;
+use crate::layout::element::{Element, Encoded, element_at, elements};
 use crate::layout::header::Section;
 
 /// Receives elements, and can end the visit.
@@ -150,7 +152,8 @@ impl Tree {
         value: &[u8],
     ) -> impl Future<Output = Result<bool>> {
         compiled_once(async move {
-            let encoded = Element::new(key, value).encode();
+            let mut encoded = Element::new(key, value).encode();
+            let encoded = owned_if_long(&mut encoded);
             let mut leaf = Leaf::default();
             let long =
                 self.descend_to_start(collection, Seek::Key(key), key.len(), &mut leaf).await?;
@@ -158,14 +161,14 @@ impl Tree {
                 let order = long.compare(key);
                 if order.is_ne() {
                     let side = if order.is_lt() { End::Back } else { End::Front };
-                    self.insert_beside(collection, &mut leaf, &long, side, &encoded).await?;
+                    self.insert_beside(collection, &mut leaf, &long, side, encoded).await?;
                     return Ok(true);
                 }
                 Box::pin(self.descend(collection, Seek::Key(key), &mut leaf)).await?;
             }
             let (_, range) = leaf.find(collection, key);
             let is_new = range.is_empty();
-            self.splice(collection, &mut leaf, range, &encoded, is_new.into()).await?;
+            self.splice(collection, &mut leaf, range, encoded, is_new.into()).await?;
             Ok(is_new)
         })
     }
@@ -191,7 +194,7 @@ impl Tree {
             if range.is_empty() {
                 return Ok(false);
             }
-            self.splice(collection, &mut leaf, range, &[], -1).await?;
+            self.splice(collection, &mut leaf, range, Cow::Borrowed(&[]), -1).await?;
             Ok(true)
         })
     }
@@ -225,8 +228,14 @@ impl Tree {
                     self.remove_long(collection, &mut leaf, &long).await?;
                 } else {
                     let range = leaf.bytes_of(collection, part.clone());
-                    self.splice(collection, &mut leaf, range, &[], -part.len().cast_signed())
-                        .await?;
+                    self.splice(
+                        collection,
+                        &mut leaf,
+                        range,
+                        Cow::Borrowed(&[]),
+                        -part.len().cast_signed(),
+                    )
+                    .await?;
                 }
                 ranks.end -= part.len();
                 leaves += 1;
@@ -250,7 +259,7 @@ impl Tree {
         let (range, popped) = found.ok_or_else(|| collection.damaged())?;
         let len = popped.value.len();
         visit(popped.value);
-        self.splice(collection, &mut leaf, range, &[], -1).await?;
+        self.splice(collection, &mut leaf, range, Cow::Borrowed(&[]), -1).await?;
         Ok(len)
     }
 
@@ -259,7 +268,7 @@ impl Tree {
         self,
         collection: &mut Collection<'_>,
         rank: usize,
-        encoded: &[u8],
+        encoded: Cow<'_, [u8]>,
         count: usize,
     ) -> impl Future<Output = Result<()>> {
         compiled_once(async move {
@@ -287,7 +296,7 @@ impl Tree {
         collection: &mut Collection<'_>,
         leaf: &mut Leaf,
         range: Range<usize>,
-        encoded: &[u8],
+        encoded: Cow<'_, [u8]>,
         added: isize,
     ) -> Result<()> {
         let len = collection.draft.bytes(leaf.place).len();
@@ -311,13 +320,22 @@ impl Tree {
         if !encoded.is_empty() && lacks_room && collection.store().may_page() {
             return self.overflow(collection, leaf, range, encoded, end).await;
         }
-        collection.draft.splice(leaf.place, range, encoded);
+        collection.draft.splice(leaf.place, range, &encoded);
         // A leaf at an end is likely to be emptied soon, so merging it would be wasted.
         let is_underfull = len == 0 || end.is_none() && capacity.is_underfull(len, leaf.count);
         if added < 0 && is_underfull && !is_root {
             self.underflow(collection, leaf, Level::Leaf).await?;
         }
         Ok(())
+    }
+}
+
+/// Takes a long element out, so that it can become its page without a copy.
+#[inline]
+pub(super) fn owned_if_long(encoded: &mut Encoded) -> Cow<'_, [u8]> {
+    match encoded.len() {
+        ..UNCOPIED_BYTES_MIN => Cow::Borrowed(encoded),
+        _ => Cow::Owned(std::mem::take(encoded).into_vec()),
     }
 }
 

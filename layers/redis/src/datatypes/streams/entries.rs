@@ -18,7 +18,8 @@ use super::shared;
 use super::state::State;
 use super::trim::Run;
 use crate::collection::{Collection, Deque, End};
-use crate::layout::element::{Element, push_number};
+use crate::drafts::UNCOPIED_BYTES_MIN;
+use crate::layout::element::{Element, encode_in_place, push_number};
 use crate::layout::stream_id::StreamId;
 
 /// A removal of up to this many entries visits them all to count their nodes.
@@ -107,8 +108,10 @@ pub(super) fn append(
         }
         state.last_id = id;
         state.entries_added = state.entries_added.wrapping_add(1);
-        // The value is dropped before the page gets its copy.
-        let encoded = Element::new(&id.key(), &encode(state.last_node.number, fields)).encode();
+        let encoded = match encode(state.last_node.number, fields) {
+            long if long.len() >= UNCOPIED_BYTES_MIN => encode_in_place(&id.key(), long.into_vec()),
+            short => Element::new(&id.key(), &short).encode(),
+        };
         Deque::push_encoded(stream, End::Back, encoded).await
     })
 }
@@ -374,7 +377,9 @@ impl NodeCount {
 fn encode(node: u64, fields: &[(&[u8], &[u8])]) -> SmallVec<[u8; 256]> {
     let bytes: usize = fields.iter().map(|(name, value)| name.len() + value.len()).sum();
     // Most lengths take up to two bytes.
-    let mut encoded = SmallVec::with_capacity(leb128::BYTES_MAX + 4 * fields.len() + bytes);
+    let lengths_bytes = leb128::BYTES_MAX + 4 * fields.len();
+    // A long value also gets room for the start of its element.
+    let mut encoded = SmallVec::with_capacity(lengths_bytes + bytes + bytes / 1024);
     push_number(&mut encoded, node);
     for string in fields.iter().flat_map(|(name, value)| [*name, *value]) {
         match u8::try_from(string.len()) {

@@ -173,7 +173,7 @@ impl Overlay {
                 (Some(pending), _) => {
                     _ = batch.edit(*keyspace, key, pending.edit.splices(), expire_at)
                 }
-                (None, Some(value)) => _ = batch.writes.put(*keyspace, key, value, expire_at),
+                (None, Some(value)) => value.put_into(&mut batch.writes, &entry.name, expire_at),
                 (None, None) => _ = batch.writes.delete(*keyspace, key),
             }
         }
@@ -239,9 +239,8 @@ impl Overlay {
                 else {
                     continue;
                 };
-                if batch.put(entry.name.keyspace, &entry.name.key, value, None).bytes()
-                    >= WRITTEN_AHEAD_BYTES
-                {
+                value.put_into(batch, &entry.name, None);
+                if batch.bytes() >= WRITTEN_AHEAD_BYTES {
                     store.commit(Write::Batch(batch), options).await?;
                     batch.clear();
                     give_way().await;

@@ -82,7 +82,7 @@ impl Overlay {
             let mut copy =
                 |entry: Entry<'_>| edited.edit.splices().apply(value.insert(entry.value.to_vec()));
             engine.get_with(keyspace, key, &ReadOptions::APPLIED, &mut copy).await?;
-            pending.value = value;
+            pending.value = value.map(Into::into);
         }
         if pending.value.is_some() {
             pending.edit = None;

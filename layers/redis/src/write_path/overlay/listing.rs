@@ -44,7 +44,7 @@ impl PendingWrite {
             edited.extend_from_slice(stored);
             pending.edit.splices().apply(&mut edited);
         }
-        let value = self.value.as_ref().unwrap_or(&edited);
+        let value = self.value.as_deref().unwrap_or(&edited);
         visit(&self.name.key, Entry { value, expire_at: self.expire_at, sequence: None });
     }
 }

@@ -6,6 +6,7 @@ mod expiring;
 mod growth;
 mod intent;
 mod listing;
+mod pending_value;
 mod places;
 mod size;
 
@@ -24,6 +25,7 @@ use self::growth::Growth;
 pub(crate) use self::intent::{INTENT_KEY, MARKER};
 use self::listing::Stored;
 pub(crate) use self::listing::{Chunk, SweepStep};
+use self::pending_value::PendingValue;
 use self::places::Places;
 use self::size::Size;
 use crate::concurrency::Boxed;
@@ -44,7 +46,7 @@ pub(crate) struct PendingWrite {
     /// Its keyspace is the [place](places) of its database.
     pub(crate) name: KeyName,
     /// The whole value, if the transaction has it. Without a value or an edit, the key is deleted.
-    pub(crate) value: Option<Vec<u8>>,
+    pub(crate) value: Option<PendingValue>,
     /// What the commit writes instead of the value.
     pub(crate) edit: Option<PendingEdit>,
     pub(crate) expire_at: Option<UnixMillis>,
@@ -253,7 +255,7 @@ impl Overlay {
         expire_at: Option<UnixMillis>,
     ) {
         let pending = self.write_to(keyspace, key);
-        pending.value = Some(value);
+        pending.value = Some(value.into());
         pending.edit = None;
         pending.expire_at = expire_at;
     }
@@ -275,14 +277,14 @@ impl Overlay {
                 edit.extend(splices);
                 PendingEdit { edit, len: value.len() }
             });
-        value.clone_into(pending.value.get_or_insert_default());
+        value.clone_into(pending.value.get_or_insert_default().to_mut());
         pending.expire_at = expire_at;
     }
 
     /// Keeps the copy of a stored value, which the commit does not write.
     pub(crate) fn keep_copy(&mut self, place: KeyspaceId, key: &[u8], entry: Entry<'_>) {
         let pending = self.write_at(place, key);
-        pending.value = Some(entry.value.to_vec());
+        pending.value = Some(entry.value.to_vec().into());
         pending.expire_at = entry.expire_at;
         pending.stamp = None;
     }
@@ -356,7 +358,7 @@ impl Overlay {
         });
         for (name, value) in self.last_entry.take().into_iter().chain(records) {
             let pending = self.write_at(name.keyspace, &name.key);
-            pending.value = value;
+            pending.value = value.map(PendingValue::from);
             pending.is_untold = true;
         }
     }

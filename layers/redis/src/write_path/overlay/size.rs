@@ -131,7 +131,8 @@ impl Overlay {
     }
 
     fn size_of(&self, entry: &PendingWrite) -> Size {
-        let value_len = entry.value.as_ref().map(Vec::len).or(entry.edit.as_ref().map(|it| it.len));
+        let value_len =
+            entry.value.as_deref().map(<[u8]>::len).or(entry.edit.as_ref().map(|it| it.len));
         let bytes = entry.name.key.len() + value_len.unwrap_or(0);
         let held_bytes = bytes + size_of::<PendingWrite>();
         if entry.stamp.is_none() {
@@ -141,7 +142,7 @@ impl Overlay {
         } else {
             let splices_len =
                 entry.edit.as_ref().map_or(0, |it| it.edit.splices().as_bytes().len());
-            let kept_len = entry.value.as_ref().map_or(splices_len, Vec::len);
+            let kept_len = entry.value.as_deref().map_or(splices_len, <[u8]>::len);
             Size {
                 writes: 1,
                 bytes,
