@@ -89,15 +89,19 @@ pub(super) async fn drop_constraint(call: &mut Call<'_>) -> Outcome {
 }
 
 fn constraint(args: Command<'_>) -> Result<ConstraintName> {
-    let kind = match &args.at(3).to_ascii_uppercase()[..] {
-        b"UNIQUE" => ConstraintKind::Unique,
-        b"MANDATORY" => ConstraintKind::Mandatory,
-        _ => return Err(Refusal::text("Invalid constraint type")),
+    let kind = if args.is(3, "unique") {
+        ConstraintKind::Unique
+    } else if args.is(3, "mandatory") {
+        ConstraintKind::Mandatory
+    } else {
+        return Err(Refusal::text("Invalid constraint type"));
     };
-    let entity = match &args.at(4).to_ascii_uppercase()[..] {
-        b"NODE" => EntityKind::Node,
-        b"RELATIONSHIP" => EntityKind::Edge,
-        _ => return Err(Refusal::text("Invalid constraint entity type")),
+    let entity = if args.is(4, "node") {
+        EntityKind::Node
+    } else if args.is(4, "relationship") {
+        EntityKind::Edge
+    } else {
+        return Err(Refusal::text("Invalid constraint entity type"));
     };
     if !args.is(6, "properties") {
         return Err(Refusal::text("missing PROPERTIES argument"));

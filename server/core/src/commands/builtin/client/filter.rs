@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use ferrokit_protocol::{parse_integer, shown};
+use ferrokit_protocol::{Keyword, parse_integer, shown};
 use ferrokit_redis::{Refusal, Result};
 
 use crate::clients::address::Address;
@@ -39,7 +39,8 @@ impl<'f> Filter<'f> {
     ) -> Result<Self> {
         let mut filter = Self::default();
         let mut next = 2;
-        while let Some(option) = cx.args.get(next).map(<[u8]>::to_ascii_lowercase) {
+        while let Some(option) = cx.args.get(next).map(Keyword::of) {
+            let option = option.as_slice();
             let value = cx.args.get(next + 1).ok_or(Refusal::SYNTAX)?;
             next += 2;
             if option == b"skipme" {
@@ -47,7 +48,7 @@ impl<'f> Filter<'f> {
                 continue;
             }
             let negated = option.strip_prefix(b"not-");
-            let test: Test<'f> = match negated.unwrap_or(&option) {
+            let test: Test<'f> = match negated.unwrap_or(option) {
                 b"id" => {
                     let further = cx.args.from(next).map_while(parse_integer).map(Some);
                     let ids = [parse_integer(value)].into_iter().chain(further).map(check_id);
@@ -59,7 +60,9 @@ impl<'f> Filter<'f> {
                 name => test_of(cx, name, value)?,
             };
             let is_negated = negated.is_some();
-            filter.tests.insert(option, Box::new(move |client| test(client) != is_negated));
+            filter
+                .tests
+                .insert(option.to_vec(), Box::new(move |client| test(client) != is_negated));
         }
         Ok(filter)
     }

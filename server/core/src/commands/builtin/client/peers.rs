@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Categories, Flags, Outcome};
+use ferrokit_protocol::Keyword;
 use ferrokit_redis::Refusal;
 
 use super::filter::Filter;
@@ -180,7 +181,7 @@ fn pause(cx: &mut Context<'_>) -> Outcome {
     if cx.args.len() > 4 {
         return Err(help::wrong_subcommand(cx, "CLIENT"));
     }
-    let what = match cx.args.get(3).map(<[u8]>::to_ascii_lowercase).as_deref() {
+    let what = match cx.args.get(3).map(Keyword::of).as_ref().map(Keyword::as_slice) {
         None | Some(b"all") => Paused::All,
         Some(b"write") => Paused::Writes,
         Some(_) => return Err(Refusal::text("ERR CLIENT PAUSE mode must be WRITE or ALL")),
@@ -203,7 +204,7 @@ fn unblock(cx: &mut Context<'_>) -> Outcome {
     if cx.args.len() > 4 {
         return Err(help::wrong_subcommand(cx, "CLIENT"));
     }
-    let how = match cx.args.get(3).map(<[u8]>::to_ascii_lowercase).as_deref() {
+    let how = match cx.args.get(3).map(Keyword::of).as_ref().map(Keyword::as_slice) {
         None | Some(b"timeout") => Unblocking::Timeout,
         Some(b"error") => Unblocking::Error,
         Some(_) => {
