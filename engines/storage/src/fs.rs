@@ -284,6 +284,16 @@ pub trait File: Send + Sync {
         self.write_now(offset, data.to_vec()).map(drop)
     }
 
+    /// As [`write_from`](Self::write_from), for a long write that nobody is going to read soon. The
+    /// backend may bypass the page cache, and then blocks until the device has taken the bytes. They
+    /// still need a sync.
+    ///
+    /// # Errors
+    /// As [`write_at`](Self::write_at).
+    fn write_direct(&self, offset: u64, data: &[u8]) -> Result<()> {
+        self.write_from(offset, data)
+    }
+
     /// Maps a range starting at `offset`, so that short writes become memory copies. The range must
     /// be allocated, and the file must keep its length and allocation while it is mapped. The call
     /// costs some page faults, or a device read if the range has old content. Returns `None` if the

@@ -4,6 +4,7 @@
 //! thread. Crash-safety: as the operating system gives it; see `docs/design.md`.
 
 mod descriptor;
+mod direct_write;
 mod file;
 pub(crate) mod mapped;
 pub(crate) mod namespace;

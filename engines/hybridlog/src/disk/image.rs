@@ -16,6 +16,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::address::LogicalAddress;
 use crate::log::record::{Header, Layout, Record};
 use crate::primitive::{AtomicU64, Ordering};
+use crate::raw::append_bytes;
 
 /// The length and the checksum of a page on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -109,10 +110,8 @@ fn checksum(bytes: &[u8], address: LogicalAddress) -> u32 {
 
 /// Returns a copy of a page's records, each sealed. No thread changes records of the page any more.
 pub(crate) fn seal_page(words: &[AtomicU64], page_start: LogicalAddress) -> Vec<u8> {
-    let mut bytes = vec![0; words.len() * 8];
-    for (chunk, word) in bytes.as_chunks_mut().0.iter_mut().zip(words) {
-        *chunk = word.load(Ordering::Acquire).to_ne_bytes();
-    }
+    let mut bytes = Vec::new();
+    append_bytes(words, 0, size_of::<u64>() * words.len(), &mut bytes);
     let mut at = 0;
     while let Some(extent) = Extent::of(&bytes[at..]) {
         let record = &mut bytes[at..at + extent.size_bytes];

@@ -138,6 +138,11 @@ pub(super) struct LocalPage {
     pub(super) table: Option<ChunkTable>,
 }
 
+/// Returns the ordinary write of a slot.
+fn write_cached(bytes: Vec<u8>) -> impl FnOnce(&dyn File, u64) -> Result<()> {
+    |file, offset| file.write_at(offset, bytes).wait().map(drop)
+}
+
 /// Returns the name of a segment's file.
 pub(crate) fn file_name(segment: u64) -> String {
     format!("{PREFIX}{segment:016x}")
@@ -363,12 +368,21 @@ impl Segments {
     /// # Errors
     /// `Io`, `OutOfSpace`; the page may be written again.
     pub(crate) fn write_page(&self, page: u64, bytes: Vec<u8>) -> Result<()> {
-        self.write_slot(page, PageFacts::of(&bytes), (bytes, None))
+        self.write_slot(page, PageFacts::of(&bytes), None, bytes.len(), write_cached(bytes))
+    }
+
+    /// As [`write_page`](Self::write_page), for a page that stays in memory. The system's cache
+    /// would only hold it a second time.
+    pub(crate) fn write_resident_page(&self, page: u64, bytes: &[u8]) -> Result<()> {
+        let write = |file: &dyn File, offset| file.write_direct(offset, bytes);
+        self.write_slot(page, PageFacts::of(bytes), None, bytes.len(), write)
     }
 
     /// As [`write_page`](Self::write_page), but compresses the page if that pays.
     pub(crate) fn write_cold_page(&self, page: u64, bytes: Vec<u8>) -> Result<()> {
-        self.write_slot(page, PageFacts::of(&bytes), self.codec.encode(page, bytes)?)?;
+        let facts = PageFacts::of(&bytes);
+        let (stored, table) = self.codec.encode(page, bytes)?;
+        self.write_slot(page, facts, table, stored.len(), write_cached(stored))?;
         // Dirty pages count against a memory limit, and cannot be reclaimed.
         if let Some(Source::Local(local)) = self.source(page) {
             local.file.begin_writeback(self.offset_of(page), local.stored_bytes);
@@ -380,16 +394,18 @@ impl Segments {
         &self,
         page: u64,
         facts: PageFacts,
-        (bytes, table): (Vec<u8>, Option<ChunkTable>),
+        table: Option<ChunkTable>,
+        stored_bytes: usize,
+        write: impl FnOnce(&dyn File, u64) -> Result<()>,
     ) -> Result<()> {
         let number = self.segment_of(page);
         let file = self.open_or_create(number)?;
-        if !bytes.is_empty() {
+        if stored_bytes > 0 {
             // A write that fails halfway would keep its space on a full device.
-            file.allocate(self.offset_of(page), bytes.len() as u64).wait()?;
+            file.allocate(self.offset_of(page), stored_bytes as u64).wait()?;
         }
         self.note_unsynced(number);
-        file.write_at(self.offset_of(page), bytes).wait()?;
+        write(&*file, self.offset_of(page))?;
         let mut state = self.write_state();
         state.used_bytes += u64::from(facts.used_bytes);
         state.pages.insert(page, facts);

@@ -101,6 +101,25 @@ fn freed_frames_go_back_to_the_system_once_a_second() {
 }
 
 #[test]
+fn pages_bypass_the_cache_of_the_system_only_while_they_stay_in_memory() {
+    let machine = SimMachine::new(1);
+    let host = machine.host();
+    let small =
+        HybridLogConfig { memory_bytes: 128 * PAGE, checkpoint_bytes: 8 * PAGE, ..config() };
+    let engine = HybridLogEngine::open(&host, small).unwrap();
+    let direct_writes_after = |keys: std::ops::Range<u64>| {
+        for key in keys.map(u64::to_le_bytes) {
+            host.wait(engine.put(KS, &key, &[7; PAGE as usize / 16], None, &OS)).unwrap();
+            host.settle();
+        }
+        machine.direct_write_count()
+    };
+    assert!(direct_writes_after(0..16 * 32) > 8);
+    let when_full = direct_writes_after(16 * 32..16 * 128);
+    assert_eq!(direct_writes_after(16 * 128..16 * 192), when_full);
+}
+
+#[test]
 fn pages_that_were_dropped_unflushed_are_missed_by_no_recovery() {
     let mut machine = SimMachine::new(2);
     let mut model = Model::new();

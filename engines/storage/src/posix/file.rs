@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ferrokit_engine::{Op, Result};
 
 use super::mapped::Mapped;
-use super::{Descriptor, check_range};
+use super::{Descriptor, check_range, direct_write};
 use crate::fs::{File, Mapping, WriteMapping};
 use crate::pmem::{DirectAccess, DirectPmem, Pmem};
 
@@ -94,6 +94,11 @@ impl<B: Backend> File for PosixFile<B> {
     fn write_from(&self, offset: u64, data: &[u8]) -> Result<()> {
         self.check_range("file.write", offset, data.len() as u64)?;
         self.descriptor.write_all(offset, data)
+    }
+
+    fn write_direct(&self, offset: u64, data: &[u8]) -> Result<()> {
+        self.check_range("file.write", offset, data.len() as u64)?;
+        direct_write::write(&self.descriptor, offset, data)
     }
 
     fn map_for_writing(&self, offset: u64) -> Result<Option<Box<dyn WriteMapping>>> {

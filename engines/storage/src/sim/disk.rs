@@ -72,6 +72,7 @@ pub(super) struct Disk {
     pub(super) io_count: u64,
     pub(super) read_count: u64,
     pub(super) direct_read_count: u64,
+    pub(super) direct_write_count: u64,
     pub(super) crash_at: Option<u64>,
     pub(super) is_frozen: bool,
 }

@@ -397,6 +397,11 @@ impl File for SimFile {
         })
     }
 
+    fn write_direct(&self, offset: u64, data: &[u8]) -> Result<()> {
+        self.disk.lock().direct_write_count += 1;
+        self.write_from(offset, data)
+    }
+
     fn map_for_writing(&self, offset: u64) -> Result<Option<Box<dyn WriteMapping>>> {
         let end = self.len()?.min(offset + WINDOW_BYTES);
         Ok((offset < end).then(|| Box::new(SimWindow { file: self.clone(), end }) as _))

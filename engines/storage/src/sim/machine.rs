@@ -104,6 +104,11 @@ impl SimMachine {
         self.disk.lock().direct_read_count
     }
 
+    /// Returns how many writes were [direct](crate::File::write_direct).
+    pub fn direct_write_count(&self) -> u64 {
+        self.disk.lock().direct_write_count
+    }
+
     /// Freezes the disk just before the mutating operation of this number.
     pub fn crash_at(&self, number: u64) {
         self.disk.lock().crash_at = Some(number);

@@ -6,14 +6,13 @@
 
 use std::fs::File;
 use std::os::fd::{AsRawFd, RawFd};
-use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
-use crate::posix::Descriptor;
+use crate::posix::{Descriptor, platform};
 
 /// The offset, the length and the buffer must be aligned to the device's blocks. Each size is tried
 /// until the system refuses it.
@@ -29,9 +28,7 @@ pub(super) struct DirectFile {
 impl DirectFile {
     /// Returns `None` if the system refuses it, or if half of the process' descriptors are taken.
     pub(super) fn of(descriptor: &Descriptor) -> Option<Arc<Self>> {
-        // By now the file's own path may lead to another file.
-        let path = format!("/proc/self/fd/{}", descriptor.file().as_raw_fd());
-        let opened = File::options().read(true).custom_flags(libc::O_DIRECT).open(path);
+        let opened = platform::reopen_direct(descriptor.file(), File::options().read(true));
         let file = opened
             .inspect_err(
                 |error| tracing::debug!(%error, path = descriptor.path(), "no direct reads"),

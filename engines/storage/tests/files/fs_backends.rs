@@ -195,6 +195,34 @@ mod uring {
     }
 
     #[test]
+    fn direct_writes_store_the_same_bytes_and_leave_long_ones_uncached() {
+        const PAGES: u64 = 1000;
+        let directory = TempDir::new("fs-uring-direct-writes");
+        let fs = UringFs::new(&Env::system(), UringOptions::default()).unwrap();
+        let path = format!("{}/file", directory.path());
+        let file = fs.open(&path, ferrokit_storage::OpenMode::CreateNew).unwrap();
+        let bytes = Vec::from_iter((0..PAGES * 4096 + 100).map(|n| (n % 251) as u8));
+        file.write_direct(0, &bytes).unwrap();
+        let cached = cached_pages(&path, PAGES);
+        let read_only = fs.open(&path, ferrokit_storage::OpenMode::Read).unwrap();
+        assert!(read_only.write_direct(0, &bytes[..1 << 20]).is_err());
+        // The pages are cached now, and must not hide these writes.
+        let mut expected = bytes.clone();
+        for (offset, written) in [(4096, &bytes[1..]), (5, &bytes[2..]), (8192, &bytes[3..9000])] {
+            file.write_direct(offset as u64, written).unwrap();
+            expected.resize(expected.len().max(offset + written.len()), 0);
+            expected[offset..][..written.len()].copy_from_slice(written);
+            assert!(file.read_now(0, expected.len()).unwrap() == expected, "{offset}");
+        }
+        file.sync_data_now().unwrap();
+        drop(advise(&path, rustix::fs::Advice::DontNeed));
+        if cached_pages(&path, PAGES) > PAGES / 4 {
+            return ferrokit_testing::skip("the system counts no device reads for this file");
+        }
+        assert!(cached < PAGES / 2, "{cached} pages are cached");
+    }
+
+    #[test]
     fn a_thread_that_blocks_instead_of_driving_does_not_hang() {
         let directory = TempDir::new("fs-uring-blocked");
         let fs = UringFs::new(&Env::system(), UringOptions::default()).unwrap();

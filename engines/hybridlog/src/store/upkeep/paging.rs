@@ -291,6 +291,11 @@ impl Store {
             && self.has_memory_for_tables(tiers)
     }
 
+    /// Whether flushed pages are unlikely to be read, and no writer is about to wait for a flush.
+    fn is_far_from_eviction(&self) -> bool {
+        !self.has_outgrown_memory() && self.log.free_frames() > self.log.frames() / 4
+    }
+
     /// Writes a read-only page to its segment. On a full device it takes its space from the
     /// reserve.
     fn flush_page(&self, tiers: &Tiers, page: u64) -> Result<()> {
@@ -298,9 +303,12 @@ impl Store {
         let mut _loan = None;
         loop {
             let bytes = seal_page(self.log.page_words_of(page), start);
-            let written = match self.compresses_pages(tiers) {
-                true => tiers.segments.write_cold_page(page, bytes),
-                false => tiers.segments.write_page(page, bytes),
+            let written = if self.compresses_pages(tiers) {
+                tiers.segments.write_cold_page(page, bytes)
+            } else if self.is_far_from_eviction() {
+                tiers.segments.write_resident_page(page, &bytes)
+            } else {
+                tiers.segments.write_page(page, bytes)
             };
             match written {
                 Err(error) if error.kind() == ErrorKind::OutOfSpace => {

@@ -4,11 +4,11 @@
 
 #![allow(unsafe_code)]
 
-use std::fs::File;
+use std::fs::{File, OpenOptions};
 use std::io;
 use std::num::NonZero;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 
 use memmap2::MmapRaw;
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
@@ -56,6 +56,12 @@ pub(crate) fn read_without_wait(
     offset: u64,
 ) -> Result<usize, Errno> {
     preadv2(file, &mut [io::IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT)
+}
+
+/// Opens a file again, for reads or writes that bypass the page cache.
+pub(crate) fn reopen_direct(file: &File, options: &mut OpenOptions) -> io::Result<File> {
+    // By now the file's own path may lead to another file.
+    options.custom_flags(libc::O_DIRECT).open(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
 /// Starts prefetching a range.

@@ -6,7 +6,7 @@
 #![allow(unsafe_code)]
 
 use std::ffi::CStr;
-use std::fs::File;
+use std::fs::{File, OpenOptions};
 use std::io;
 use std::num::NonZero;
 use std::os::fd::AsRawFd;
@@ -80,6 +80,10 @@ pub(crate) fn punch_hole(file: &File, offset: u64, len: u64) -> io::Result<()> {
 
 pub(crate) fn read_without_wait(_: &File, _: &mut [u8], _: u64) -> Result<usize, Errno> {
     Err(Errno::OPNOTSUPP)
+}
+
+pub(crate) fn reopen_direct(_: &File, _: &mut OpenOptions) -> io::Result<File> {
+    Err(Errno::OPNOTSUPP.into())
 }
 
 pub(crate) fn begin_read(file: &File, offset: u64, len: NonZero<u64>) -> io::Result<()> {
