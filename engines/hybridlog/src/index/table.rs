@@ -215,7 +215,12 @@ impl Table {
     /// Prefetches the bucket of a hash.
     #[inline]
     pub(crate) fn prefetch(&self, hash: KeyHash) {
-        prefetch(self.word(self.bucket_of(hash.low()), 0));
+        self.prefetch_bucket(self.bucket_of(hash.low()));
+    }
+
+    #[inline]
+    pub(crate) fn prefetch_bucket(&self, bucket: u64) {
+        prefetch(self.word(bucket, 0));
     }
 
     /// Prefetches the overflow bucket after `bucket`, if there is one.

@@ -552,6 +552,21 @@ impl<'a> Record<'a> {
         self.read_with(out, |header, state, out| self.copy_spans(header, state, spans, out))
     }
 
+    /// Runs a read of what the record's latch protects, without taking the latch. Returns `None` if
+    /// the record was dead, latched or written meanwhile.
+    pub(crate) fn unless_written<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
+        let is_at_rest = |header: Header| !header.is_dead() && !header.is_latched();
+        if !is_at_rest(self.header()) {
+            return None;
+        }
+        let state = self.words[STATE].load(Ordering::Acquire);
+        let result = read();
+        fence(Ordering::Acquire);
+        let is_unchanged =
+            is_at_rest(self.header()) && self.words[STATE].load(Ordering::Relaxed) == state;
+        is_unchanged.then_some(result)
+    }
+
     #[inline(always)]
     fn read_with(
         &self,

@@ -145,6 +145,32 @@ fn constant_edits_do_not_starve_an_update_of_a_long_value() {
     assert_eq!(host.wait(engine.get(KS, b"k")).unwrap().unwrap()[0], 5);
 }
 
+#[test]
+fn a_reader_of_parts_sees_an_edit_of_many_pieces_whole_or_not_at_all() {
+    const PLACES: [usize; 3] = [0, 20_000, 40_000];
+    let host = SimMachine::new(1).threaded_host();
+    let engine = HybridLogEngine::open(&host, crate::common::tiny(4096)).unwrap();
+    host.wait(engine.put(KS, b"k", &vec![0; 100_000], None, &MEMORY)).unwrap();
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for number in (0..20_000_u64).map(u64::to_le_bytes) {
+                let mut change = Edit::new();
+                PLACES.into_iter().for_each(|at| _ = change.write(at, &number));
+                edit(&host, &engine, b"k", &change, &MEMORY);
+            }
+        });
+        let spans = PLACES.map(|at| Span::at(at, 8));
+        while !writer.is_finished() {
+            let mut check = |parts: Parts<'_>| {
+                let [first, second, third] = PLACES.map(|at| parts.get(at..at + 8).unwrap());
+                assert!(first == second && second == third, "{first:?} {second:?} {third:?}");
+            };
+            host.wait(engine.get_parts_with(KS, b"k", &spans, &Default::default(), &mut check))
+                .unwrap();
+        }
+    });
+}
+
 /// The large batch cuts even these short values into pieces. All must be in memory at once.
 #[test]
 fn a_batch_edits_more_values_than_the_memory_holds() {

@@ -1,9 +1,9 @@
 //! Reading parts of a value.
 //!
-//! A value in one record is read as in [`read`](super::read), but only the spans are copied. The
-//! pieces of a long value are read under the latch of the key's record, which keeps edits away
-//! while that record is in memory. A record on disk has no latch. But an edit moves it to memory
-//! first, which changes its index entry.
+//! A value in one record is read as in [`read`](super::read), but only the spans are copied. An edit
+//! of a long value holds the latch of the key's record, and gives it a new version. So a reader of
+//! pieces compares that version, and only after a conflict takes the latch itself. A record on disk
+//! has neither. But an edit moves it to memory first, which changes its index entry.
 
 use ferrokit_engine::{KeyspaceId, Op, Parts, Seen, Span};
 
@@ -88,8 +88,7 @@ impl Store {
             }
         };
         let copied = if found.record.header().is_long() {
-            let latched = found.record.latch().filter(Latched::is_long).ok_or(Interrupt::Again)?;
-            self.latched_parts(read, &found, &latched, out)?
+            self.parts_of_long_record(read, &found, out)?
         } else {
             match found.record.read_spans(spans, out) {
                 Ok(copied) => copied,
@@ -104,6 +103,28 @@ impl Store {
         Ok(None)
     }
 
+    /// Copies the spans of a key whose record has shown a manifest.
+    fn parts_of_long_record(
+        &self,
+        read: &PartsRead<'_>,
+        found: &Found<'_>,
+        out: &mut Vec<u8>,
+    ) -> Attempt<Copied> {
+        let start = out.len();
+        let unlatched = found.record.unless_written(|| {
+            let mut stored = Scratch::take();
+            let copied = found.record.read(&mut stored).ok().filter(|it| it.is_long);
+            let expire_at = copied.ok_or(Interrupt::Again)?.expire_at;
+            self.long_parts(read, Manifest::parse(&stored)?, expire_at, out)
+        });
+        if let Some(copied) = unlatched {
+            return self.unless_evicted(found, copied);
+        }
+        out.truncate(start);
+        let latched = found.record.latch().filter(Latched::is_long).ok_or(Interrupt::Again)?;
+        self.latched_parts(read, found, &latched, out)
+    }
+
     /// Copies the spans of a key whose record is latched.
     pub(super) fn latched_parts(
         &self,
@@ -115,8 +136,11 @@ impl Store {
         let Some(manifest) = Manifest::of(latched)? else {
             return Ok(latched.copy_spans(read.spans, out));
         };
-        let copied = self.long_parts(read, manifest, latched.expire_at(), out);
-        // Once the page is evicted, an editor takes the record from the disk, without this latch.
+        self.unless_evicted(found, self.long_parts(read, manifest, latched.expire_at(), out))
+    }
+
+    /// Once a page is evicted, an editor takes its records from the disk, and leaves these untouched.
+    fn unless_evicted(&self, found: &Found<'_>, copied: Attempt<Copied>) -> Attempt<Copied> {
         if found.address >= self.log.head() { copied } else { Err(Interrupt::Again) }
     }
 

@@ -23,6 +23,7 @@ use crate::interrupt::{Attempt, Interrupt, OwnedKeys};
 use crate::key_list::ListState;
 use crate::keyspaces::PhysicalKeyspace;
 use crate::store::cold::answers::{ColdAnswers, ColdRequest, PositionsRequest};
+use crate::store::operations::scratch::Scratch;
 use crate::store::{Name, Store};
 
 /// This many empty buckets cost as much time as one record.
@@ -143,8 +144,11 @@ impl Store {
             None => sweep.cursor,
         };
         let table = self.index.settle(cursor, self, guard)?;
-        self.collect_bucket(guard, table, physical, cursor, answers, collected)?;
         let next = next_cursor(cursor, table.primaries());
+        if !list.is_on() {
+            self.prefetch_buckets(table, next);
+        }
+        self.collect_bucket(guard, table, physical, cursor, answers, collected)?;
         for cut in answers.cuts() {
             damage::skip(cut.clone())?;
             // A list without the keys behind the cut would hide the damage from later sweeps.
@@ -159,6 +163,18 @@ impl Store {
         list.learn(positions(cursor, table.primaries()), listed);
         self.review_list(guard, physical);
         Ok(Step { next, ticket, has_learned: next == 0 && list.state() == ListState::Learned })
+    }
+
+    /// Prefetches the records of the cursor's bucket, and the bucket after it. Neither lies near
+    /// the one before.
+    fn prefetch_buckets(&self, table: &Table, cursor: u32) {
+        table.prefetch_bucket(table.bucket_of(next_cursor(cursor, table.primaries())));
+        let in_memory = self.log.head();
+        for entry in table.slots(table.bucket_of(cursor)).map(|slot| slot.load()) {
+            if entry.tag() != 0 && !entry.is_tentative() && entry.address() >= in_memory {
+                self.log.record(entry.address()).prefetch();
+            }
+        }
     }
 
     /// Copies the entries of the cursor's bucket.
@@ -180,7 +196,7 @@ impl Store {
             return Err(Interrupt::Again);
         }
         let mut requests = Vec::new();
-        let mut key = Vec::new();
+        let mut key = Scratch::take();
         let listed = hashes.as_ref().map(|hashes| slots_of(table, hashes)).transpose()?;
         let bounds = self.bounds();
         let is_wanted =
