@@ -1,4 +1,4 @@
-//! Pure functions of bytes: bits, HyperLogLog, patterns, decimals and checksums.
+//! Pure functions of bytes: bits, HyperLogLog, patterns, decimals and checksums; and random samples.
 
 pub mod bits;
 pub(crate) mod crc64;
@@ -7,3 +7,4 @@ pub mod glob;
 pub mod hyperloglog;
 pub mod lcs;
 pub(crate) mod paced;
+pub(crate) mod sampling;

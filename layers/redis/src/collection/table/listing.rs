@@ -11,6 +11,7 @@ use smallvec::SmallVec;
 use super::Table;
 use super::buckets::{bucket_of, mask_of};
 use super::outside::resolve;
+use crate::algorithms::sampling::{Draws, Sample};
 use crate::collection::Collection;
 use crate::drafts::Place;
 use crate::layout::element::{Element, element_at, elements};
@@ -108,8 +109,18 @@ impl Table {
         collection: &'a mut Collection<'_>,
         values: LongValues,
     ) -> Result<Element<'a>> {
+        let mut draws = Draws::new(collection.random());
+        self.pick_by(collection, values, &mut draws).await
+    }
+
+    async fn pick_by<'a>(
+        self,
+        collection: &'a mut Collection<'_>,
+        values: LongValues,
+        draws: &mut Draws,
+    ) -> Result<Element<'a>> {
         for _ in 0..RANDOM_TRIES_MAX {
-            let random = collection.random();
+            let random = draws.draw();
             // By a random hash, since a bucket that is not split yet has twice the elements.
             let place = self.bucket(collection, random as u32).await?;
             let bytes = collection.draft.bytes(place);
@@ -142,15 +153,16 @@ impl Table {
         visit: &mut VisitRandom<'_>,
     ) -> Result<()> {
         let mut wanted = count.unsigned_abs() as usize;
-        let mut left = self.len(collection);
-        if left == 0 || count > 0 && wanted > left / 3 {
-            // Selection sampling, since most random picks would be repeats.
-            let random = &collection.store().env().random;
+        let len = self.len(collection);
+        let mut draws = Draws::new(collection.random());
+        // Most random picks would be repeats.
+        if len == 0 || count > 0 && wanted > len / 3 {
+            let mut sample = Sample::new(draws, wanted, len);
+            let mut flow = ControlFlow::Continue(());
             let mut select = |element: Element<'_>| {
-                if random.next_u64() % (left.max(1) as u64) < wanted as u64 {
-                    wanted = if visit(element).is_break() { 0 } else { wanted - 1 };
+                if flow.is_continue() && sample.takes_next() {
+                    flow = visit(element);
                 }
-                left = left.saturating_sub(1);
             };
             let wants_value = |_: &[u8]| values == LongValues::Read;
             let scan = self.scan_some_values(collection, 0, usize::MAX, &wants_value, &mut select);
@@ -159,7 +171,7 @@ impl Table {
         let mut seen = HashSet::default();
         let mut memory = Holding::default();
         while wanted > 0 {
-            let element = self.pick(collection, values).await?;
+            let element = self.pick_by(collection, values, &mut draws).await?;
             if count <= 1 || !seen.contains(element.key) && seen.insert(memory.copy(element.key)) {
                 wanted = if visit(element).is_break() { 0 } else { wanted - 1 };
             }

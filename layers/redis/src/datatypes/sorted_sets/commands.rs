@@ -13,6 +13,7 @@ use super::{
     AddConditions, Added, Scored, VisitScanned, bytes_of_members, commit, commit_result,
     put_in_order,
 };
+use crate::algorithms::sampling::{Draws, Sample};
 use crate::collection::End;
 use crate::collection::scored::{self, VisitScored};
 use crate::datatypes::set_inputs::{SetInputs, intersection_len};
@@ -23,6 +24,8 @@ use crate::listeners::events::{Event, EventClass};
 
 /// What a rank takes in a hash table, while that grows.
 const BYTES_PER_DRAWN_RANK: usize = 32;
+/// Passing over so much of a sorted set takes less time than finding one member by its rank.
+const BYTES_PER_DESCENT: usize = 1024;
 
 /// Every method fails with `WRONG_TYPE` for a key of another type, and with the engine's errors.
 impl Db<'_> {
@@ -185,12 +188,21 @@ impl Db<'_> {
         if len == 0 || count > 0 && wanted >= len {
             return scored::visit_while(&mut set, 0..len, End::Back, visit).await.map(drop);
         }
+        let mut draws = Draws::new(set.random());
+        if count > 1 && wanted > set.stored_bytes() / BYTES_PER_DESCENT {
+            let mut sample = Sample::new(draws, wanted, len);
+            let mut select = |member: &[u8], score: f64| match sample.takes_next() {
+                true => visit(member, score),
+                false => ControlFlow::Continue(()),
+            };
+            return scored::visit_while(&mut set, 0..len, End::Front, &mut select).await.map(drop);
+        }
         let mut seen = HashSet::new();
         let _memory = Holding::of(if count > 1 { wanted * BYTES_PER_DRAWN_RANK } else { 0 })?;
         for done in 0..wanted {
             // Floyd's sampling: the bound rises, so its highest rank is free to replace a repeat.
             let highest = if count > 1 { len - wanted + done } else { len - 1 };
-            let mut rank = set.random_below(highest + 1);
+            let mut rank = draws.below(highest + 1);
             if count > 1 && !seen.insert(rank) {
                 rank = highest;
                 seen.insert(rank);

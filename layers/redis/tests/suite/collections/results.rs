@@ -1,6 +1,7 @@
 //! Results of several sets, and sets that are built at once, equal those of single commands.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 
 use ferrokit_conformance::Rng;
 use ferrokit_redis::sets::SetOperation;
@@ -153,6 +154,31 @@ fn an_intersection_is_counted_up_to_its_limit() {
                 }
             }
             assert!(db.set_intersection_len(&[b"z2"], 1).await.is_err());
+            Ok(())
+        })
+        .unwrap();
+}
+
+#[test]
+fn a_sample_has_as_many_different_members_as_were_asked_for() {
+    let model = random_members(&mut Rng::new(seed()), 2500);
+    Case::open("memory:", SimMachine::new(1))
+        .run(async |db| {
+            store(db, b"s", b"z", &model).await;
+            // Small samples are drawn one by one, and large ones in a pass.
+            for count in [20, 1000, 2499] {
+                let mut samples = [(); 2].map(|()| Vec::new());
+                for sample in &mut samples {
+                    let mut keep = |member: &[u8], score| {
+                        assert_eq!(model.get(member), Some(&score));
+                        sample.push(member.to_vec());
+                        ControlFlow::Continue(())
+                    };
+                    db.sorted_set_sample(b"z", count as i64, &mut keep).await?;
+                    assert_eq!((sample.len(), BTreeSet::from_iter(&*sample).len()), (count, count));
+                }
+                assert!(count == 2499 || samples[0] != samples[1]);
+            }
             Ok(())
         })
         .unwrap();
