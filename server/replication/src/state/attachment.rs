@@ -295,3 +295,24 @@ async fn save(store: &Store, record: &[u8]) -> Outcome {
     let ticket = store.set_lineage_records(&[(LineageRecord::Detachment, record)]).await?;
     Ok(store.committed(ticket).await?)
 }
+
+#[cfg(test)]
+mod tests {
+    use ferrokit_engine::block_on;
+
+    use super::*;
+    use crate::state::fixtures::store_with;
+
+    #[test]
+    fn the_records_are_those_that_stores_have() {
+        for (record, detachment, millis) in [
+            (&b""[..], None, None),
+            (b"\x01", Some(Detachment::Copy), Some(0)),
+            (b"\x02\x02\x01\0\0\0\0\0\0", Some(Detachment::Replica), Some(258)),
+        ] {
+            let store = store_with(b"detached", record);
+            assert_eq!(block_on(load(&store)).unwrap(), detachment);
+            assert_eq!(block_on(detached_since(&store)).unwrap(), millis.map(UnixMillis));
+        }
+    }
+}

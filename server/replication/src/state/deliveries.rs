@@ -39,3 +39,22 @@ async fn read_tick(store: &Store, record: LineageRecord) -> Result<Option<u64>> 
     let stored = default_if_damaged(store.lineage_record(record).await)?;
     Ok(stored.and_then(|bytes| FieldReader(&bytes).number()))
 }
+
+#[cfg(test)]
+mod tests {
+    use ferrokit_engine::{KvEngineExt, block_on};
+
+    use super::*;
+    use crate::state::fixtures::{METADATA, store_with};
+
+    #[test]
+    fn the_records_are_those_that_stores_have() {
+        let tick = b"\x02\x01\0\0\0\0\0\0";
+        let store = store_with(b"delivered", tick);
+        assert_eq!(block_on(read_tick(&store, LineageRecord::Delivery)).unwrap(), Some(258));
+        let store = store_with(b"tick", tick);
+        block_on(note_unconfirmed(&store)).unwrap();
+        let written = block_on(store.engine().get(METADATA, b"delivered"));
+        assert_eq!(written.unwrap().unwrap(), tick);
+    }
+}

@@ -24,6 +24,8 @@ pub(crate) mod credentials;
 pub mod deliveries;
 mod directory;
 mod fields;
+#[cfg(test)]
+mod fixtures;
 pub mod framing;
 pub mod hooks;
 pub(crate) mod lineage;
