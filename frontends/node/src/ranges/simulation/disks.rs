@@ -165,8 +165,12 @@ fn grow(world: &mut World, node: usize, numbers: std::ops::Range<usize>) {
 }
 
 fn has(world: &mut World, node: usize, number: usize) -> bool {
+    try_has(world, node, number).unwrap()
+}
+
+fn try_has(world: &mut World, node: usize, number: usize) -> Result<bool> {
     let request = GetRequest { key: bulk_key(number).into(), ..GetRequest::default() };
-    world.run(async move |nodes| nodes.get(node, request).await.unwrap().0.is_some())
+    world.run(async move |nodes| Ok(nodes.get(node, request).await?.0.is_some()))
 }
 
 /// Whether the node's own engine has the key.
@@ -321,6 +325,8 @@ fn devices_without_a_free_byte_restart_elect_read_split_and_clear() {
     (0..3).for_each(|node| world.leave_free(node, 0));
     world.kill(leader, CrashMode::DropUnsynced);
     restart_after_power_loss(world, &[first, second]);
+    // Two voters can split their votes for longer than a read waits.
+    eventually(world, |world| try_has(world, first, 60).is_ok());
     assert_eq!(has(world, first, 60), is_written);
     assert_refused(refusal_by(world, first));
     restart_after_power_loss(world, &[leader]);
