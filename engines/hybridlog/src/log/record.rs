@@ -556,6 +556,11 @@ impl<'a> Record<'a> {
     /// the record was dead, latched or written meanwhile.
     pub(crate) fn unless_written<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
         let is_at_rest = |header: Header| !header.is_dead() && !header.is_latched();
+        // The latch may be that of another reader. Giving up at once would keep all of them on it.
+        let mut backoff = Backoff::default();
+        while self.header().is_latched() && backoff.waits() < MAX_READ_WAITS {
+            backoff.wait();
+        }
         if !is_at_rest(self.header()) {
             return None;
         }

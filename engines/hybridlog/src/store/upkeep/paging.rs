@@ -305,7 +305,7 @@ impl Store {
             let bytes = seal_page(self.log.page_words_of(page), start);
             let written = if self.compresses_pages(tiers) {
                 tiers.segments.write_cold_page(page, bytes)
-            } else if self.is_far_from_eviction() {
+            } else if self.is_far_from_eviction() && tiers.paging.is_cacheable(page) {
                 tiers.segments.write_resident_page(page, &bytes)
             } else {
                 tiers.segments.write_page(page, bytes)
