@@ -61,6 +61,14 @@ impl Edit {
     /// Adds a [splice](Splice).
     pub fn splice(&mut self, offset: usize, removed: usize, inserted: &[u8]) -> &mut Self {
         self.encoded.reserve(3 * leb128::BYTES_MAX + inserted.len());
+        // Most splices change a few bytes of a page.
+        if (0x80..0x4000).contains(&offset) && removed | inserted.len() < 0x80 {
+            let lengths =
+                [offset as u8 | 0x80, (offset >> 7) as u8, removed as u8, inserted.len() as u8];
+            self.encoded.extend_from_slice(&lengths);
+            self.encoded.extend_from_slice(inserted);
+            return self;
+        }
         leb128::push(&mut self.encoded, offset as u64);
         leb128::push(&mut self.encoded, removed as u64);
         leb128::push_bytes(&mut self.encoded, inserted);

@@ -4,10 +4,11 @@ use std::ops::Range;
 
 use crate::batch::WriteBatch;
 use crate::edit::Splices;
-use crate::entry::{KeyspaceId, UnixMillis};
+use crate::entry::{Entry, KeyspaceId, UnixMillis};
 use crate::error::{Error, ErrorKind};
 use crate::op::Op;
-use crate::options::{WriteOptions, Written};
+use crate::options::{CommitTicket, Durability, WriteOptions, Written};
+use crate::write_behind::WriteBehind;
 
 /// Writes batches that have edits.
 pub trait EditBatches: Send + Sync {
@@ -18,6 +19,47 @@ pub trait EditBatches: Send + Sync {
     /// `InvalidArgument` if an edited key occurs twice, or if the batch would be beyond a limit
     /// with the edited values written whole. After these two, nothing has taken effect.
     fn write_edits<'a>(&'a self, batch: &'a EditBatch, options: &WriteOptions) -> Op<'a, Written>;
+
+    /// Updates the first of some keys one after the other, with one record in the log. It never
+    /// waits: it ends at the first key whose value it cannot overwrite at once, or that `change`
+    /// leaves alone. The caller then gives that key to [`update`](crate::KvEngine::update), which
+    /// also reports any error.
+    ///
+    /// A key may occur several times, and keeps its expiry. `change` is called at most once for each
+    /// index, and its result counts only below the returned `count`. It must not use the engine.
+    fn update_in_place(
+        &self,
+        keyspace: KeyspaceId,
+        keys: &[&[u8]],
+        durability: Durability,
+        change: &mut UpdateAt<'_>,
+    ) -> UpdatedInPlace {
+        let _ = (keyspace, keys, durability, change);
+        UpdatedInPlace::NONE
+    }
+
+    /// Present if the engine can log edits without applying them.
+    fn as_write_behind(&self) -> Option<&dyn WriteBehind> {
+        None
+    }
+}
+
+/// Gets the index of a key and its entry, and writes the new value into an empty buffer. Returns
+/// `false` to leave the key alone.
+pub type UpdateAt<'a> = dyn FnMut(usize, Entry<'_>, &mut Vec<u8>) -> bool + 'a;
+
+/// The result of [`EditBatches::update_in_place`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UpdatedInPlace {
+    /// How many of the first keys are updated.
+    pub count: usize,
+    /// Covers what these updates have read and written.
+    pub ticket: CommitTicket,
+}
+
+impl UpdatedInPlace {
+    /// No key is updated.
+    pub const NONE: Self = Self { count: 0, ticket: CommitTicket::NONE };
 }
 
 /// An edit of a key that is present.

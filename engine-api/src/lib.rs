@@ -12,6 +12,7 @@
 //! | [`options`] | durability, completion, read and write options, [`CommitTicket`] |
 //! | [`batch`] | [`WriteBatch`] |
 //! | [`parts`], [`edit`], [`edit_batch`], [`deltas`] | reading and changing parts of values |
+//! | [`write_behind`] | edits that are logged at once, and applied later |
 //! | [`inventory`], [`eviction`] | data limits and eviction |
 //! | [`expiries`], [`compaction`] | removing expired entries on time; freeing space on request |
 //! | [`partitions`] | many small groups of keyspaces, and a view of one as an engine |
@@ -62,6 +63,7 @@ pub mod stats;
 mod system_timer;
 pub mod transaction;
 pub mod url;
+pub mod write_behind;
 
 pub use batch::{BatchOp, WriteBatch};
 pub use bulk::{Bulk, Ingest};
@@ -72,7 +74,7 @@ pub use compaction::Compaction;
 pub use damage::skipping_damage;
 pub use deltas::{Delta, DeltaBatch, DeltaFeed};
 pub use edit::{Edit, EditEffect, Splice, Splices};
-pub use edit_batch::{EditBatch, EditBatches, KeyEdit};
+pub use edit_batch::{EditBatch, EditBatches, KeyEdit, UpdateAt, UpdatedInPlace};
 pub use engine::{EditValue, KvEngine, KvRead, SweepCursor, Swept};
 pub use entry::{Entry, KeyspaceId, Sequence, UnixMillis, Update};
 #[allow(deprecated, reason = "programs may still use it")]
@@ -96,6 +98,7 @@ pub use snapshot::{Snapshot, Snapshots};
 pub use stats::{Stat, Stats};
 pub use transaction::{Isolation, Savepoint, Transaction, TransactionOptions, Transactions};
 pub use url::{EngineUrl, UrlOption};
+pub use write_behind::{BehindCache, WriteBehind};
 
 // Only the benchmarks use it, and cargo would call it unused.
 #[cfg(feature = "bench")]

@@ -343,6 +343,26 @@ impl EditBatches for PartitionView {
         };
         self.if_open("write_edits", || Op::start(write))
     }
+
+    fn update_in_place(
+        &self,
+        keyspace: KeyspaceId,
+        keys: &[&[u8]],
+        durability: Durability,
+        change: &mut UpdateAt<'_>,
+    ) -> UpdatedInPlace {
+        match (self.inner.as_edit_batches(), self.id_of("update", keyspace)) {
+            (Some(batches), Ok(id)) if !self.is_closed.load(Ordering::Acquire) => {
+                batches.update_in_place(id, keys, durability, change)
+            }
+            _ => UpdatedInPlace::NONE,
+        }
+    }
+
+    /// An engine has one cache, which no view may take from the others.
+    fn as_write_behind(&self) -> Option<&dyn WriteBehind> {
+        None
+    }
 }
 
 impl Inventory for PartitionView {

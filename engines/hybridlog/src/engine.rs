@@ -7,17 +7,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use ferrokit_engine::{
-    Bulk, Capabilities, Changes, Checkpoint, CommitTicket, Compaction, Completion, Durability,
-    EditBatch, EditBatches, EditValue, Entry, Error, ErrorKind, Expiries, Inventory, KeyEdit,
-    KeyspaceId, KeyspaceLen, KvEngine, KvRead, Op, Ordered, PartitionLimits, Partitions, Parts,
-    ReadOptions, Result, Seen, Snapshots, Span, Stats, SweepCursor, Swept, Transactions,
-    UnixMillis, Update, WriteBatch, WriteOptions, Written,
+    BehindCache, Bulk, Capabilities, Changes, Checkpoint, CommitTicket, Compaction, Completion,
+    Durability, EditBatch, EditBatches, EditValue, Entry, Error, ErrorKind, Expiries, Inventory,
+    KeyEdit, KeyspaceId, KeyspaceLen, KvEngine, KvRead, Op, Ordered, PartitionLimits, Partitions,
+    Parts, ReadOptions, Result, Seen, Snapshots, Span, Stats, SweepCursor, Swept, Transactions,
+    UnixMillis, Update, UpdateAt, UpdatedInPlace, WriteBatch, WriteBehind, WriteOptions, Written,
 };
 use ferrokit_primitives::lock;
 use ferrokit_storage::{Host, JobHandle, Progress};
 
 use crate::config::HybridLogConfig;
+use crate::journal::Journal;
 use crate::options::HybridLogOptions;
+use crate::store::operations::behind::{Drain, LoggedEdits};
 use crate::store::upkeep::Upkeep;
 use crate::store::upkeep::migration::TierLimits;
 use crate::store::{BatchWrite, Intent, LongValuesSwept, Outcome, Store};
@@ -179,26 +181,29 @@ impl HybridLogEngine {
 
     #[inline]
     fn report(&self, outcome: Result<Outcome>, options: &WriteOptions) -> Op<'_, Written> {
-        self.wake_upkeep();
-        self.store.note_write();
+        self.note_written(outcome.as_ref().map_or(CommitTicket::NONE, |it| it.ticket));
         let Outcome { existed, ticket } = match outcome {
             Ok(outcome) => outcome,
             Err(error) => return Op::err(error),
         };
         let existed = options.report_existed.then_some(existed);
-        let Some(journal) = self.store.journal() else {
-            return Op::ok(Written { existed, sequence: None, ticket: CommitTicket::NONE });
-        };
-        if journal.makes_upkeep_due(ticket)
-            && let Some(tiers) = &self.store.tiers
-        {
-            tiers.job.wake();
-        }
         self.completed(options.completion, ticket, move |ticket| Written {
             existed,
             sequence: None,
             ticket,
         })
+    }
+
+    /// Follows a write that has ended or failed. Wakes the upkeep job if that has work.
+    #[inline]
+    fn note_written(&self, ticket: CommitTicket) {
+        self.wake_upkeep();
+        self.store.note_write();
+        if let Some(tiers) = &self.store.tiers
+            && self.store.journal().is_some_and(|journal| journal.makes_upkeep_due(ticket))
+        {
+            tiers.job.wake();
+        }
     }
 
     /// Returns the result of `make`, after waiting for `ticket` if `completion` demands that.
@@ -215,19 +220,100 @@ impl HybridLogEngine {
         }
     }
 
-    /// Runs a write once the log's buffer has room. The write itself checks the space on the
-    /// device.
+    /// Runs a write once the log's buffer has room, and the records of its `keys` are up to date.
+    /// The write itself checks the space on the device.
     #[inline]
-    fn with_room<'a>(
+    fn when_ready<'a, 'k, T: Send + 'a>(
         &'a self,
+        keys: impl IntoIterator<Item = (KeyspaceId, &'k [u8])>,
         durability: Durability,
-        write: impl FnOnce() -> Op<'a, Outcome> + Send + 'a,
-    ) -> Op<'a, Outcome> {
-        let room = match self.store.journal() {
-            Some(journal) if journal.core().logs(durability) => journal.log().room_to_free(),
-            _ => return write(),
+        write: impl FnOnce() -> Op<'a, T> + Send + 'a,
+    ) -> Op<'a, T> {
+        let Some(journal) = self.store.journal() else { return write() };
+        let mut ready = match journal.core().logs(durability) {
+            true => journal.log().room_to_free(),
+            false => Op::ok(()),
         };
-        and_then(room, move |()| write())
+        for (keyspace, key) in keys {
+            if self.store.behind.is_unstored(keyspace, key) {
+                ready = self.store_after(ready, key);
+            }
+        }
+        and_then(ready, move |()| write())
+    }
+
+    /// Stores an unstored value, once `first` is done.
+    #[cold]
+    fn store_after<'a>(&'a self, first: Op<'a, ()>, key: &[u8]) -> Op<'a, ()> {
+        let keys = vec![key.to_vec()];
+        and_then(first, move |()| self.store.store_unstored(keys))
+    }
+
+    /// Brings all records of a keyspace up to date.
+    fn store_all_of(&self, keyspace: KeyspaceId) -> Op<'_, ()> {
+        match self.store.behind.cache_of(keyspace) {
+            Some(_) => self.store.store_unstored(self.store.behind.unstored_keys()),
+            None => Op::ok(()),
+        }
+    }
+
+    /// Runs `operation` while all records of the cache's keyspace are up to date.
+    #[cold]
+    fn without_writing_behind<'a, T: Send + 'a>(
+        &'a self,
+        operation: impl FnOnce() -> Op<'a, T> + Send + 'a,
+    ) -> Op<'a, T> {
+        Op::pending(async move {
+            let Drain { suspension: _suspension, keys } = self.store.begin_drain()?;
+            self.store.store_unstored(keys).await?;
+            operation().await
+        })
+    }
+
+    /// No reader of several keys may see half of a batch, but the cache shows each key by itself.
+    #[cold]
+    fn get_many_stored<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        keys: &'a [&'a [u8]],
+        visit: &'a mut (dyn FnMut(usize, Entry<'_>) + Send + 'a),
+    ) -> Op<'a, Seen> {
+        self.without_writing_behind(move || self.store.get_many(keyspace, keys, visit))
+    }
+
+    fn check_behind(&self, batch: &EditBatch, behind: &EditBatch) -> Result<()> {
+        let cached = self.store.behind.keyspace();
+        let is_allowed = |edit: KeyEdit<'_>| {
+            Some(edit.keyspace) == cached
+                && edit.expire_at.is_none()
+                && edit.key.len() <= self.capabilities.max_key_bytes
+        };
+        if !behind.writes.is_empty() || !behind.edits().all(is_allowed) {
+            let why = "only edits of the cache's keyspace, without an expiry, can stay behind";
+            return Err(Error::invalid("write_behind", why));
+        }
+        let operations = batch.writes.len() + batch.edits().len() + behind.edits().len();
+        if operations > self.capabilities.max_batch_ops {
+            let limit = self.capabilities.max_batch_ops;
+            let why = format!("operations: {operations}, the limit is {limit}");
+            return Err(Error::invalid("write_behind", why));
+        }
+        Ok(())
+    }
+
+    /// Checks the limits of a batch that has edits.
+    fn checked_edits<'a>(&'a self, batch: &'a EditBatch) -> Result<BatchWrite<'a>> {
+        let limits = self.limits();
+        let is_allowed =
+            |edit: KeyEdit<'_>| limits.check_key("write_edits", edit.keyspace, edit.key).is_ok();
+        // The store finds repeated keys by their hashes, for much less than the whole check costs.
+        match batch.writes.len() + batch.edits().len() <= self.capabilities.max_batch_ops
+            && batch.edits().all(is_allowed)
+        {
+            true => limits.check_batch("write_edits", &batch.writes)?,
+            false => limits.check_edit_batch("write_edits", batch)?,
+        }
+        Ok(BatchWrite { edits: Some((batch, &self.capabilities)), ..BatchWrite::of(&batch.writes) })
     }
 
     /// Runs a batch whose limits were checked.
@@ -236,20 +322,11 @@ impl HybridLogEngine {
         batch: Result<BatchWrite<'a>>,
         options: &WriteOptions,
     ) -> Op<'a, Written> {
-        let durability = options.durability;
-        let completion = options.completion;
-        let reports_existed = options.report_existed;
         match self.check_write("write", KeyspaceId::DEFAULT, b"", options).and(batch) {
             Ok(batch) => {
-                let write = move || {
-                    self.store.write(BatchWrite {
-                        durability,
-                        completion,
-                        reports_existed,
-                        ..batch
-                    })
-                };
-                self.written(self.with_room(durability, write), options)
+                let batch = batch.with_options(options);
+                let write = move || self.store.write(batch);
+                self.written(self.when_ready(batch.keys(), options.durability, write), options)
             }
             Err(error) => Op::err(error),
         }
@@ -266,7 +343,7 @@ impl HybridLogEngine {
         let run = move || {
             self.store.retry(operation, move |_| Ok(Outcome { existed: false, ticket: change()? }))
         };
-        self.written(self.with_room(logged_as, run), options)
+        self.written(self.when_ready([], logged_as, run), options)
             .map(|written| Written { existed: None, ..written })
     }
 
@@ -286,7 +363,10 @@ impl HybridLogEngine {
         let answer = move |swept: Swept| {
             self.completed(completion, swept.ticket, |ticket| Swept { ticket, ..swept })
         };
-        and_then(self.store.sweep(long_values, keyspace, cursor, budget, visit), answer)
+        let swept = and_then(self.store_all_of(keyspace), move |()| {
+            self.store.sweep(long_values, keyspace, cursor, budget, visit)
+        });
+        and_then(swept, answer)
     }
 
     /// Turns a read's outcome into the caller's result.
@@ -336,10 +416,14 @@ impl KvRead for HybridLogEngine {
         options: &ReadOptions,
         visit: &'a mut (dyn FnMut(Entry<'_>) + Send + 'a),
     ) -> Op<'a, Seen> {
-        match self.check_read("get", keyspace, key) {
-            Ok(()) => self.seen(self.store.get(keyspace, key, visit), options),
-            Err(error) => Op::err(error),
+        if let Err(error) = self.check_read("get", keyspace, key) {
+            return Op::err(error);
         }
+        let reading = match self.store.read_unstored(keyspace, key, &mut *visit) {
+            Some(seen) => Op::ok(seen),
+            None => self.store.get(keyspace, key, visit),
+        };
+        self.seen(reading, options)
     }
 
     fn get_many_with<'a>(
@@ -353,6 +437,9 @@ impl KvRead for HybridLogEngine {
             keys.iter().try_for_each(|key| self.limits().check_key("get_many", keyspace, key))
         });
         match checked {
+            Ok(()) if self.store.behind.cache_of(keyspace).is_some() => {
+                self.seen(self.get_many_stored(keyspace, keys, visit), options)
+            }
             Ok(()) => self.seen(self.store.get_many(keyspace, keys, visit), options),
             Err(error) => Op::err(error),
         }
@@ -389,10 +476,15 @@ impl KvEngine for HybridLogEngine {
         options: &ReadOptions,
         visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
     ) -> Op<'a, Seen> {
-        match self.check_read("get_parts", keyspace, key) {
-            Ok(()) => self.seen(self.store.get_parts(keyspace, key, spans, visit), options),
-            Err(error) => Op::err(error),
+        if let Err(error) = self.check_read("get_parts", keyspace, key) {
+            return Op::err(error);
         }
+        let visit_whole = |entry: Entry<'_>| visit(Parts::of(entry, spans));
+        let reading = match self.store.read_unstored(keyspace, key, visit_whole) {
+            Some(seen) => Op::ok(seen),
+            None => self.store.get_parts(keyspace, key, spans, visit),
+        };
+        self.seen(reading, options)
     }
 
     fn sweep_keys<'a>(
@@ -422,7 +514,7 @@ impl KvEngine for HybridLogEngine {
         }
         let intent = intent("put", keyspace, key, options);
         let put = move || self.store.put(intent, value, expire_at);
-        self.written(self.with_room(options.durability, put), options)
+        self.written(self.when_ready([(keyspace, key)], options.durability, put), options)
     }
 
     fn delete<'a>(
@@ -436,7 +528,7 @@ impl KvEngine for HybridLogEngine {
         }
         let intent = intent("delete", keyspace, key, options);
         let delete = move || self.store.delete(intent);
-        self.written(self.with_room(options.durability, delete), options)
+        self.written(self.when_ready([(keyspace, key)], options.durability, delete), options)
     }
 
     fn update<'a>(
@@ -452,8 +544,9 @@ impl KvEngine for HybridLogEngine {
         let options = &options.reporting_existed();
         let limit = self.capabilities.max_value_bytes;
         let intent = intent("update", keyspace, key, options);
-        let durability = options.durability;
-        let update = self.with_room(durability, move || self.store.update(intent, limit, change));
+        let update = self.when_ready([(keyspace, key)], options.durability, move || {
+            self.store.update(intent, limit, change)
+        });
         self.written(update, options)
     }
 
@@ -470,7 +563,7 @@ impl KvEngine for HybridLogEngine {
         }
         let options = &options.reporting_existed();
         let intent = intent("edit", keyspace, key, options);
-        let edit = self.with_room(options.durability, move || {
+        let edit = self.when_ready([(keyspace, key)], options.durability, move || {
             self.store.edit(intent, &self.capabilities, spans, change)
         });
         self.written(edit, options)
@@ -530,10 +623,17 @@ impl KvEngine for HybridLogEngine {
             return Op::err(error);
         }
         let durability = options.durability;
-        // A swap always needs room in the journal.
-        self.change_keyspaces("swap_keyspaces", options, Durability::Os, move || {
-            self.store.swap_keyspaces(a, b, durability)
-        })
+        let options = *options;
+        let swap = move || {
+            // A swap always needs room in the journal.
+            self.change_keyspaces("swap_keyspaces", &options, Durability::Os, move || {
+                self.store.swap_keyspaces(a, b, durability)
+            })
+        };
+        match self.store.behind.keyspace() {
+            Some(cached) if cached == a || cached == b => self.without_writing_behind(swap),
+            _ => swap(),
+        }
     }
 
     fn keyspace_len(&self, keyspace: KeyspaceId) -> Op<'_, KeyspaceLen> {
@@ -632,22 +732,71 @@ impl KvEngine for HybridLogEngine {
 
 impl EditBatches for HybridLogEngine {
     fn write_edits<'a>(&'a self, batch: &'a EditBatch, options: &WriteOptions) -> Op<'a, Written> {
-        let edits = Some((batch, &self.capabilities));
-        let limits = self.limits();
-        let is_allowed =
-            |edit: KeyEdit<'_>| limits.check_key("write_edits", edit.keyspace, edit.key).is_ok();
-        // The store finds repeated keys by their hashes, for much less than the whole check costs.
-        let checked = match batch.writes.len() + batch.edits().len()
-            <= self.capabilities.max_batch_ops
-            && batch.edits().all(is_allowed)
-        {
-            true => limits.check_batch("write_edits", &batch.writes),
-            false => limits.check_edit_batch("write_edits", batch),
+        self.write_batch(self.checked_edits(batch), options)
+    }
+
+    fn update_in_place(
+        &self,
+        keyspace: KeyspaceId,
+        keys: &[&[u8]],
+        durability: Durability,
+        change: &mut UpdateAt<'_>,
+    ) -> UpdatedInPlace {
+        let has_room =
+            |journal: &Journal| matches!(journal.log().room_to_free(), Op::Ready(Ok(())));
+        let options = WriteOptions::with_durability(durability).applied();
+        let may_write = self.check_write("update", keyspace, b"", &options).is_ok()
+            && self.store.journal().is_none_or(has_room)
+            && self.store.behind.cache_of(keyspace).is_none();
+        let updated =
+            may_write.then(|| self.store.update_in_place(keyspace, keys, durability, change));
+        let Some(Ok(updated)) = updated else { return UpdatedInPlace::NONE };
+        self.note_written(updated.ticket);
+        updated
+    }
+
+    fn as_write_behind(&self) -> Option<&dyn WriteBehind> {
+        self.store.tiers.is_some().then_some(self)
+    }
+}
+
+impl WriteBehind for HybridLogEngine {
+    fn attach(&self, keyspace: KeyspaceId, cache: Arc<dyn BehindCache>) -> Option<usize> {
+        self.store.behind.attach(keyspace, cache).then(|| self.store.unstored_bytes_max())
+    }
+
+    fn write_behind<'a>(
+        &'a self,
+        batch: &'a EditBatch,
+        behind: &'a EditBatch,
+        options: &WriteOptions,
+        keep: &'a (dyn Fn() + Sync),
+    ) -> Op<'a, Option<Written>> {
+        let checked = self
+            .check_write("write_behind", KeyspaceId::DEFAULT, b"", options)
+            .and_then(|()| self.check_behind(batch, behind))
+            .and_then(|()| self.checked_edits(batch));
+        let logged = Some(LoggedEdits { edits: behind, keep });
+        let batch = match checked {
+            Ok(_) if behind.edits().len() == 0 => return Op::ok(None),
+            Ok(batch) => BatchWrite { logged, ..batch.with_options(options) },
+            Err(error) => return Op::err(error),
         };
-        self.write_batch(
-            checked.map(|()| BatchWrite { edits, ..BatchWrite::of(&batch.writes) }),
-            options,
-        )
+        let options = *options;
+        let write = move || self.store.write_behind(batch);
+        and_then(self.when_ready(batch.keys(), options.durability, write), move |outcome| {
+            let Some(outcome) = outcome else {
+                self.wake_upkeep();
+                return Op::ok(None);
+            };
+            self.report(Ok(outcome), &options).map(Some)
+        })
+    }
+
+    fn store<'a>(&'a self, key: &'a [u8]) -> Op<'a, ()> {
+        let stored = self.store_after(Op::Ready(self.check_open("write_behind")), key);
+        self.wake_upkeep();
+        stored
     }
 }
 

@@ -1,5 +1,5 @@
 //! Raw memory: large zeroed arrays of atomic words straight from the operating system, copies out
-//! of and into them, and prefetching.
+//! of and into them.
 //!
 //! The engine keeps all data in atomic words. So a read that races with a write is never undefined
 //! behaviour. At worst the reader copies a torn *record*, which the record's version reveals.
@@ -268,20 +268,6 @@ pub(crate) use by_memmove::{append_bytes, move_bytes, write_bytes};
 #[cfg(not(all(target_arch = "x86_64", target_os = "linux", not(loom), not(miri))))]
 pub(crate) use by_words::{append_bytes, move_bytes, write_bytes};
 
-/// Prefetches the cache line of a word.
-#[inline]
-pub(crate) fn prefetch(word: &AtomicU64) {
-    #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
-    // SAFETY: a prefetch neither faults nor changes anything, whatever the address; SSE is part of
-    // every x86-64.
-    unsafe {
-        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        _mm_prefetch::<_MM_HINT_T0>(std::ptr::from_ref(word).cast());
-    }
-    #[cfg(not(all(target_arch = "x86_64", not(loom), not(miri))))]
-    let _ = word;
-}
-
 #[cfg(test)]
 #[cfg(not(loom))]
 mod tests {
@@ -296,7 +282,6 @@ mod tests {
         assert_eq!(words.as_ptr() as usize % 64, 0);
         assert!(words.iter().all(|word| word.load(Ordering::Relaxed) == 0));
         words[len - 1].store(7, Ordering::Relaxed);
-        prefetch(&words[len - 1]);
         assert_eq!(words[len - 1].load(Ordering::Relaxed), 7);
         words[3].store(5, Ordering::Relaxed);
         words[len / 2].store(9, Ordering::Relaxed);

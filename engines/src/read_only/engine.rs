@@ -8,8 +8,9 @@ use ferrokit_engine::{
     Bulk, Capabilities, Changes, Checkpoint, Clock, CommitTicket, Compaction, Durability,
     EditBatch, EditBatches, EditValue, Entry, Error, Expiries, Ingest, Inventory, KeyRange,
     KeyspaceId, KeyspaceLen, KvEngine, Op, PartitionId, Partitions, Parts, ReadOptions, Seen,
-    Snapshot, Snapshots, Span, Stats, SweepCursor, Swept, Transactions, UnixMillis, Update, Usage,
-    VisitCandidate, WriteBatch, WriteOptions, Written,
+    Snapshot, Snapshots, Span, Stats, SweepCursor, Swept, Transactions, UnixMillis, Update,
+    UpdateAt, UpdatedInPlace, Usage, VisitCandidate, WriteBatch, WriteBehind, WriteOptions,
+    Written,
 };
 use ferrokit_primitives::lock;
 use ferrokit_storage::DirLock;
@@ -248,6 +249,20 @@ impl Bulk for ReadOnly {
 impl EditBatches for ReadOnly {
     fn write_edits<'a>(&'a self, _: &'a EditBatch, _: &WriteOptions) -> Op<'a, Written> {
         self.refuse("write_edits")
+    }
+
+    fn update_in_place(
+        &self,
+        _: KeyspaceId,
+        _: &[&[u8]],
+        _: Durability,
+        _: &mut UpdateAt<'_>,
+    ) -> UpdatedInPlace {
+        UpdatedInPlace::NONE
+    }
+
+    fn as_write_behind(&self) -> Option<&dyn WriteBehind> {
+        None
     }
 }
 

@@ -173,9 +173,7 @@ impl AccessTable {
     /// Loads the buckets of some keys into the cache, so that the misses overlap.
     #[inline]
     pub fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
-        std::hint::black_box(
-            hashes.fold(0, |all, hash| all ^ self.bucket(hash).0[0].load(Relaxed)),
-        );
+        hashes.for_each(|hash| ferrokit_primitives::prefetch(self.bucket(hash)));
     }
 
     #[inline]

@@ -320,6 +320,22 @@ impl EditBatches for Limited {
             inner.write_edits(batch, &options).await
         })
     }
+
+    /// Each update has to make room first, which may wait.
+    fn update_in_place(
+        &self,
+        _: KeyspaceId,
+        _: &[&[u8]],
+        _: Durability,
+        _: &mut UpdateAt<'_>,
+    ) -> UpdatedInPlace {
+        UpdatedInPlace::NONE
+    }
+
+    /// Unstored values would not count against the limit.
+    fn as_write_behind(&self) -> Option<&dyn WriteBehind> {
+        None
+    }
 }
 
 impl Bulk for Limited {

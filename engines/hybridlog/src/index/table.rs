@@ -8,13 +8,13 @@
 use std::sync::Mutex;
 
 use ferrokit_engine::{Error, ErrorKind};
-use ferrokit_primitives::lock;
+use ferrokit_primitives::{lock, prefetch};
 
 use super::entry::{Control, Entry, KeyHash};
 use crate::address::LogicalAddress;
 use crate::interrupt::{Attempt, Interrupt};
 use crate::primitive::{AtomicU64, CachePadded, Ordering, full_barrier_after_rmw};
-use crate::raw::{Words, prefetch};
+use crate::raw::Words;
 
 /// Entries of a bucket.
 pub(crate) const ENTRIES: usize = 7;

@@ -42,10 +42,11 @@
 use std::ops::Range;
 
 use ferrokit_engine::{Span, Splices};
+use ferrokit_primitives::prefetch;
 
 use crate::address::LogicalAddress;
 use crate::primitive::{AtomicU64, Backoff, Ordering, fence};
-use crate::raw::{append_bytes, move_bytes, prefetch, write_bytes};
+use crate::raw::{append_bytes, move_bytes, write_bytes};
 
 const HEADER: usize = 0;
 const STATE: usize = 1;
@@ -675,23 +676,30 @@ impl<'a> Record<'a> {
     pub(crate) fn latch(&self) -> Option<Latched<'a>> {
         let mut backoff = Backoff::default();
         loop {
-            let header = self.header();
-            if header.is_dead() {
-                return None;
+            if let Some(latched) = self.try_latch() {
+                return Some(latched);
             }
-            if !header.is_latched() {
-                let latched = header.0 | Header::LATCHED;
-                if self.words[HEADER]
-                    .compare_exchange(header.0, latched, Ordering::AcqRel, Ordering::Relaxed)
-                    .is_ok()
-                {
-                    // The writes that follow must not be seen before the latch bit.
-                    fence(Ordering::Release);
-                    return Some(Latched { record: *self, header: Header(header.0) });
-                }
+            if self.header().is_dead() {
+                return None;
             }
             backoff.wait();
         }
+    }
+
+    /// Takes the record's latch, unless it is dead or another thread uses it.
+    #[inline(always)]
+    pub(crate) fn try_latch(&self) -> Option<Latched<'a>> {
+        let header = self.header();
+        if header.is_dead() || header.is_latched() {
+            return None;
+        }
+        let latched = header.0 | Header::LATCHED;
+        self.words[HEADER]
+            .compare_exchange(header.0, latched, Ordering::AcqRel, Ordering::Relaxed)
+            .ok()?;
+        // The writes that follow must not be seen before the latch bit.
+        fence(Ordering::Release);
+        Some(Latched { record: *self, header })
     }
 
     /// Takes a dead successor out of the chain: `previous` becomes `next` if it was `dead`.

@@ -46,6 +46,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use self::cold::index::ColdIndex;
 use self::counting::Guesses;
 use self::inventory::census::Census;
+use self::operations::behind::Behind;
 use self::operations::long::LongValues;
 use self::operations::sweep::running::RunningSweeps;
 use self::tiers::Tiers;
@@ -91,6 +92,7 @@ pub(crate) struct Store {
     /// The share of garbage from which on pages are compacted.
     garbage_percent: AtomicU64,
     census: Census,
+    pub(crate) behind: Behind,
     guesses: Guesses,
     listeners: ExpiryListeners,
     sweeps: RunningSweeps,
@@ -168,6 +170,7 @@ impl Store {
             opened_at: log.tail(),
             garbage_percent: AtomicU64::new(u64::from(config.garbage_percent)),
             census: Census::default(),
+            behind: Behind::default(),
             guesses: Guesses::default(),
             listeners: ExpiryListeners::default(),
             sweeps: RunningSweeps::default(),
@@ -257,11 +260,18 @@ impl Store {
         self.keyspaces.while_paused(operation, look)
     }
 
+    /// Runs while operations are paused.
     fn append_clear(&self, keyspace: KeyspaceId, durability: Durability) -> Result<CommitTicket> {
-        match self.logging(durability) {
-            None => Ok(CommitTicket::NONE),
-            Some(journal) => journal.append_unnoted(Change::Clear { keyspace }, durability.into()),
+        let ticket = match self.logging(durability) {
+            None => CommitTicket::NONE,
+            Some(journal) => {
+                journal.append_unnoted(Change::Clear { keyspace }, durability.into())?
+            }
+        };
+        if let Some(cache) = self.behind.cache_of(keyspace) {
+            cache.note_cleared();
         }
+        Ok(ticket)
     }
 
     /// Counters and gauges.
@@ -301,7 +311,11 @@ impl Store {
         if let Some(tiers) = &self.tiers {
             tiers.stats_into(&self.log, &mut stats);
             self.cold_index.stats_into(&mut stats);
-            stats.push("memory_excess_bytes", self.excess_bytes(tiers));
+            stats
+                .push("memory_excess_bytes", self.excess_bytes(tiers))
+                .push("behind_edits", self.behind.edits.load(Ordering::Relaxed))
+                .push("behind_values_stored", self.behind.stored_values.load(Ordering::Relaxed))
+                .push("behind_bytes", self.behind.bytes());
         }
         stats
     }

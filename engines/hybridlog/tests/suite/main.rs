@@ -4,6 +4,7 @@
 mod support;
 
 mod backup;
+mod behind;
 mod changes;
 mod clears;
 mod cold_index;
@@ -21,6 +22,7 @@ mod full_compaction;
 mod full_disk;
 mod full_index;
 mod garbage;
+mod in_place;
 mod incremental;
 mod key_lists;
 mod large_batches;

@@ -1,7 +1,7 @@
 //! [`RunningCheckpoint`]: takes a checkpoint while operations go on.
 //!
 //! ```text
-//! 1. Operations pause. The tail page S is noted.
+//! 1. The values that were written behind are stored. Operations pause. The tail page S is noted.
 //! 2. The index is copied word by word while it is in use, unless an older copy will do.
 //! 3. Operations pause again. The log position W and the physical keyspaces are noted. The tail
 //!    page is closed, and the pages before the new tail, E, become read-only.
@@ -32,6 +32,7 @@ use crate::index::table::Table;
 use crate::interrupt::Attempt;
 use crate::keyspaces::PhysicalKeyspace;
 use crate::primitive::Ordering;
+use crate::store::operations::behind::Suspension;
 use crate::store::tiers::Tiers;
 use crate::store::upkeep::DiskStore;
 
@@ -101,6 +102,8 @@ pub(super) struct RunningCheckpoint {
     phase: Phase,
     /// Held from step 1 until the tail page is closed.
     growth_pause: Option<GrowthPause>,
+    /// Held as long.
+    suspension: Option<Suspension>,
     syncs: Syncs,
 }
 
@@ -122,11 +125,12 @@ struct IndexCopy {
 }
 
 impl RunningCheckpoint {
-    /// Step 1, and the choice between a new index file and an older one.
+    /// Step 1, and the choice between a new index file and an older one. No value is unstored.
     pub(super) fn begin(
         disk: DiskStore<'_>,
         current: Option<&Checkpoint>,
         (table, growth_pause): (Arc<Table>, GrowthPause),
+        suspension: Suspension,
     ) -> Result<Self> {
         let DiskStore { store, tiers, .. } = disk;
         // In the pause, no record is allocated and not yet linked.
@@ -162,6 +166,7 @@ impl RunningCheckpoint {
             checkpoint: Checkpoint { number, facts, index },
             phase,
             growth_pause: Some(growth_pause),
+            suspension: Some(suspension),
             syncs: Syncs::default(),
         })
     }
@@ -242,6 +247,7 @@ impl RunningCheckpoint {
             lists.into_iter().map(|(id, keys)| (id, keys.iter().copied().collect())).collect();
         // The copy leads only to pages before E. Records of a grown index will lie after them.
         self.growth_pause = None;
+        self.suspension = None;
         Ok(Phase::Flush)
     }
 

@@ -20,6 +20,7 @@ use crate::key_list::LISTED_KEY_BYTES;
 use crate::log::Span;
 use crate::primitive::Ordering;
 use crate::store::Store;
+use crate::store::operations::behind::Drain;
 use crate::store::tiers::Tiers;
 use crate::store::upkeep::{DiskStore, more_if};
 
@@ -52,6 +53,8 @@ const STEPS_MAX: u64 = 16;
 pub(crate) struct Checkpointer {
     /// The checkpoint that `CURRENT` names.
     current: Option<Arc<Checkpoint>>,
+    /// What precedes a checkpoint.
+    drain: Option<Drain>,
     running: Option<RunningCheckpoint>,
     /// The log position from which the interval counts.
     interval_start: LogPosition,
@@ -114,9 +117,11 @@ impl Checkpointer {
         self.running.is_some()
     }
 
-    /// Whether a checkpoint is being taken, or begins with the next step.
+    /// Whether a checkpoint is being taken, or begins with the next steps.
     pub(crate) fn is_busy(&self, tiers: &Tiers) -> bool {
-        self.is_running() || tiers.job.checkpoints.last() > self.begun_request
+        self.is_running()
+            || self.drain.is_some()
+            || tiers.job.checkpoints.last() > self.begun_request
     }
 
     /// How many checkpoints have completed or failed since the opening.
@@ -181,15 +186,11 @@ impl Checkpointer {
         let mut running = match self.running.take() {
             Some(running) => running,
             None if !self.is_due(disk) => return Ok(Progress::Idle),
-            None => {
-                let Some(index) = disk.store.try_pause_growth() else { return Ok(Progress::More) };
-                self.begun_request = disk.tiers.job.checkpoints.last();
-                self.begin_interval(disk);
-                match RunningCheckpoint::begin(disk, self.current.as_deref(), index) {
-                    Ok(running) => running,
-                    Err(error) => return self.fail(disk, error),
-                }
-            }
+            None => match self.try_begin(disk) {
+                Ok(Some(running)) => running,
+                Ok(None) => return Ok(Progress::More),
+                Err(error) => return self.fail(disk, error),
+            },
         };
         match running.step(disk) {
             Ok(Progress::Finished) => {
@@ -203,6 +204,21 @@ impl Checkpointer {
             }
             Err(error) => self.fail(disk, error),
         }
+    }
+
+    /// Stores some unstored values, and begins the checkpoint once none is left. They come first,
+    /// because a put may need a larger index, and that cannot grow during a checkpoint.
+    fn try_begin(&mut self, disk: DiskStore<'_>) -> Result<Option<RunningCheckpoint>> {
+        let DiskStore { store, tiers, .. } = disk;
+        self.begun_request = tiers.job.checkpoints.last();
+        let mut drain = self.drain.take().map_or_else(|| store.begin_drain(), Ok)?;
+        store.continue_drain(tiers, &mut drain)?;
+        let Some(index) = drain.is_done().then(|| store.try_pause_growth()).flatten() else {
+            self.drain = Some(drain);
+            return Ok(None);
+        };
+        self.begin_interval(disk);
+        RunningCheckpoint::begin(disk, self.current.as_deref(), index, drain.suspension).map(Some)
     }
 
     fn is_due(&self, disk: DiskStore<'_>) -> bool {

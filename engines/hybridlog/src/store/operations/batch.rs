@@ -13,12 +13,15 @@
 //! Readers that begin meanwhile wait at the latches. Readers that began earlier see the keys as
 //! they were before the batch, or finish after it.
 
+use std::sync::atomic::Ordering;
+
 use ferrokit_engine::{
     BatchOp, Capabilities, CommitTicket, Completion, Durability, EditBatch, KeyspaceId, Op,
-    UnixMillis, WriteBatch,
+    UnixMillis, WriteBatch, WriteOptions,
 };
 use smallvec::SmallVec;
 
+use super::behind::LoggedEdits;
 use super::chain::{Cold, Found, Lookup};
 use super::edit::{PreparedEdit, PreparedEdits};
 use super::long::Unlinked;
@@ -93,6 +96,8 @@ pub(crate) struct BatchWrite<'a> {
     pub(crate) writes: &'a WriteBatch,
     /// The batch that has `writes` and edits, and the limits of the edited values.
     pub(crate) edits: Option<(&'a EditBatch, &'a Capabilities)>,
+    /// Further edits, which are [not applied](super::behind).
+    pub(crate) logged: Option<LoggedEdits<'a>>,
     pub(crate) durability: Durability,
     pub(crate) completion: Completion,
     /// Whether the outcome must tell if any key was present before.
@@ -105,10 +110,24 @@ impl<'a> BatchWrite<'a> {
         Self {
             writes,
             edits: None,
+            logged: None,
             durability: Durability::Memory,
             completion: Completion::Applied,
             reports_existed: false,
         }
+    }
+
+    pub(crate) fn with_options(self, options: &WriteOptions) -> Self {
+        let durability = options.durability;
+        let completion = options.completion;
+        Self { durability, completion, reports_existed: options.report_existed, ..self }
+    }
+
+    /// The keys whose records it changes.
+    pub(crate) fn keys(self) -> impl Iterator<Item = (KeyspaceId, &'a [u8])> {
+        let written = self.writes.iter().map(|op| (op.keyspace(), op.key()));
+        let edits = self.edits.into_iter().flat_map(|(batch, _)| batch.edits());
+        written.chain(edits.map(|edit| (edit.keyspace, edit.key)))
     }
 
     fn logging(&self) -> Logging {
@@ -157,7 +176,7 @@ impl Store {
         })
     }
 
-    fn write_batch(
+    pub(super) fn write_batch(
         &self,
         guard: &Guard<'_>,
         answers: &ColdAnswers,
@@ -214,15 +233,21 @@ impl Store {
             let Some(journal) = self.logging(batch.durability) else {
                 return Ok(CommitTicket::NONE);
             };
-            let hashes = names.clone().map(|name| name.hash.0);
+            // Readers of unstored values take the ticket of all keys, so one key must note it.
+            let hashes = names.clone().map(|name| name.hash.0).chain(batch.logged.map(|_| 0));
             let writes = batch.writes.iter().map(|op| Change::from(op).made_at(now));
-            let changes = writes.chain(edits.iter().map(PreparedEdit::change));
+            let logged = batch.logged.iter().flat_map(|it| it.edits.edits()).map(Change::Edit);
+            let changes = writes.chain(logged).chain(edits.iter().map(PreparedEdit::change));
             let owners = batch.writes.shared_values();
             Attempt::Ok(journal.append_batch(hashes, changes, owners, batch.logging())?)
         };
         let mut ticket = latch_and_append().inspect_err(|_| self.abandon_all(&steps))?;
         latches.mark_changed();
         // Nothing can fail from here on.
+        if let Some(LoggedEdits { edits, keep }) = batch.logged {
+            keep();
+            self.behind.edits.fetch_add(edits.edits().len() as u64, Ordering::Relaxed);
+        }
         let mut existed = edits.len() > 0;
         for (write, step) in plan.iter().zip(steps.drain(..)) {
             existed |= self.apply_step(write, step);

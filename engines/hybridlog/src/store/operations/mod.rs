@@ -7,6 +7,8 @@
 //! | [`parts`], [`edit`] | reading and changing parts of a value |
 //! | [`write`](mod@write), [`update`], [`erase`] | put and delete; read-modify-write; tombstones |
 //! | [`batch`] | writes that become visible together |
+//! | [`in_place`] | updates of several keys with one record of the journal |
+//! | [`behind`] | edits that are logged at once, and applied later |
 //! | [`sweep`] | visiting all keys |
 //! | [`key_lists`] | the lists of the keys of small keyspaces |
 //! | [`long`] | values that are longer than a record |
@@ -19,10 +21,12 @@
 //! and that load waits for the store buffer.
 
 pub(crate) mod batch;
+pub(crate) mod behind;
 pub(crate) mod chain;
 mod edit;
 mod erase;
 pub(crate) mod expiry;
+mod in_place;
 mod key_lists;
 pub(crate) mod long;
 mod parts;

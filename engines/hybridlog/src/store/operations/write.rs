@@ -128,6 +128,8 @@ pub(crate) struct WriteTarget<'g> {
     /// The journal, if the write is logged.
     pub(crate) journal: Option<&'g Journal>,
     pub(crate) intent: Intent<'g>,
+    /// A full device refuses only a put for [`Purpose::Write`].
+    pub(crate) purpose: Purpose,
 }
 
 impl<'g> WriteTarget<'g> {
@@ -268,11 +270,11 @@ impl Store {
         let name = self.name(physical.id(), intent.key);
         let table = self.table_for(&name, guard)?;
         let journal = self.logging(intent.durability);
-        Ok(WriteTarget { table, name, physical, answers, journal, intent })
+        Ok(WriteTarget { table, name, physical, answers, journal, intent, purpose: Purpose::Write })
     }
 
     #[inline(always)]
-    fn put_at(&self, target: &WriteTarget<'_>, value: NewValue<'_>) -> Attempt<Outcome> {
+    pub(super) fn put_at(&self, target: &WriteTarget<'_>, value: NewValue<'_>) -> Attempt<Outcome> {
         let found = match self.find(target.table, &target.name, Access::Shared)? {
             Lookup::Found(found) => found,
             Lookup::Absent(place) => return self.put_first(target, place, value),
@@ -343,7 +345,7 @@ impl Store {
         // A guess may be wrong, and a list that is being learned must not miss the key.
         self.with_append_of_put(target, value, true, |append| {
             let plan = value.blueprint(&target.name);
-            let ticket = self.insert_over(cold, link, &plan, Purpose::Write, append)?;
+            let ticket = self.insert_over(cold, link, &plan, target.purpose, append)?;
             if ticket.is_some() {
                 self.note_if_guessed(presence, target.physical, &target.name, cold);
                 self.count_expiry_over(target.physical, cold, presence, old, value.expire_at);
@@ -427,7 +429,7 @@ impl Store {
             let old_expiry = latched.key_expiry();
             let old_len = was_counted.then(|| latched.value_len());
             let plan = self.blueprint_after(&target.name, &value, old_len);
-            let ticket = self.replace(found, latched, &plan, Purpose::Write, append)?;
+            let ticket = self.replace(found, latched, &plan, target.purpose, append)?;
             if ticket.is_some() {
                 target.physical.expiries().exchange(old_expiry, value.expire_at);
                 self.census.exchange(target.physical, counted, self.census.of_new(&plan));
@@ -511,7 +513,9 @@ impl Store {
         may_be_new: bool,
         write: impl FnOnce(Option<&Append<'_>>) -> Attempt<Outcome>,
     ) -> Attempt<Outcome> {
-        self.check_device_space()?;
+        if target.purpose == Purpose::Write {
+            self.check_device_space()?;
+        }
         let write = |append: Option<&Append<'_>>| {
             with_listing(target.physical, &target.name, may_be_new.then_some(true), append, write)
         };

@@ -55,9 +55,10 @@ struct Needs {
 }
 
 impl Needs {
-    fn of(disk: DiskStore<'_>) -> Self {
+    /// `unstored` are the bytes that may be [written behind](crate::store::operations::behind).
+    fn of(disk: DiskStore<'_>, unstored: u64) -> Self {
         let DiskStore { store, tiers, journal } = disk;
-        let unflushed = disk.replayed_bytes();
+        let unflushed = disk.replayed_bytes() + unstored;
         let stored = tiers.segments.used_bytes() + unflushed;
         // A small store has a small reserve.
         let size = stored + journal.uncovered_bytes();
@@ -119,7 +120,8 @@ impl DeviceSpace {
     /// Gives the reserve the size that the store needs now. Blocks.
     pub(super) fn resize_reserve(&mut self, disk: DiskStore<'_>) {
         let log = disk.journal.log();
-        let needs = Needs::of(disk);
+        let unstored = disk.store.behind.bytes_to_reserve();
+        let needs = Needs::of(disk, unstored);
         // The needs of a small store grow with its log. Writes in place open no page, so nothing
         // else would wake the job before the device is full.
         let uncovered = disk.journal.uncovered_bytes();
@@ -139,6 +141,7 @@ impl DeviceSpace {
         let kept = parts.into_iter().find(|bytes| disk.has_space_for(*bytes));
         reserve.keep_for_engine(kept.unwrap_or(0));
         log.refill_reserve();
+        disk.store.behind.note_reserved(unstored);
         let is_short = !reserve.is_whole() || free_bytes() < disk.tiers.config.page_bytes;
         let now = disk.store.clock.monotonic();
         self.short_since = is_short.then(|| self.short_since.unwrap_or(now));
@@ -154,7 +157,8 @@ impl DeviceSpace {
         if !self.is_short() {
             return true;
         }
-        let mut needed = Needs::of(disk).checkpoint + disk.oldest_page_bytes();
+        let needs = Needs::of(disk, disk.store.behind.bytes());
+        let mut needed = needs.checkpoint + disk.oldest_page_bytes();
         // A checkpoint that lacks one block frees nothing, and is a dead end. The first page after
         // a checkpoint may take that risk, because it is the only way on.
         if checkpointer.would_free_pages(disk) {

@@ -165,7 +165,7 @@ impl Store {
 
     /// Whether the journal may get splices instead of their result. After an unlogged write, a replay
     /// might not have the value that they apply to.
-    pub(super) fn may_log_splices(&self) -> bool {
+    pub(crate) fn may_log_splices(&self) -> bool {
         self.on_disk().is_some_and(|disk| {
             !disk.journal.core().logs_whole_values() && !disk.tiers.unlogged.may_exist()
         })
