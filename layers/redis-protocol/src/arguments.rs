@@ -94,6 +94,11 @@ pub struct Command<'a> {
 }
 
 impl<'a> Command<'a> {
+    #[inline]
+    pub(crate) fn of(bytes: &'a [u8], places: &'a [Place]) -> Self {
+        Self { bytes, places }
+    }
+
     /// The number of arguments, the command's name included.
     #[inline]
     pub fn len(&self) -> usize {

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::arguments::{Arguments, Place};
+use crate::arguments::{Arguments, Command, Place};
 use crate::parse::{ParseLimits, Parsed, ProtocolError, parse_within};
 
 /// The most requests that are parsed ahead, and how many arguments each may have. These bound the
@@ -79,6 +79,25 @@ impl Lookahead {
             };
             (argument, places.len())
         })
+    }
+
+    /// Whether no request is ahead.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.requests.is_empty()
+    }
+
+    /// The request with this index among those ahead, and its length. `input` begins with it.
+    #[inline]
+    pub fn get<'a>(&'a self, index: usize, input: &'a [u8]) -> Option<(Command<'a>, usize)> {
+        let (len, places) = self.requests.get(index)?;
+        Some((Command::of(input, self.places.get(places.clone())?), *len))
+    }
+
+    /// Forgets so many of the first requests, which have run.
+    #[inline]
+    pub fn skip(&mut self, count: usize) {
+        self.requests.drain(..count.min(self.requests.len()));
     }
 
     /// Like [`parse_within`], but takes the next request from the lookahead if it is there.

@@ -73,7 +73,10 @@ impl Refusal {
         let Self::Engine(error) = self else { return false };
         !matches!(
             error.kind(),
-            ErrorKind::OutOfSpace | ErrorKind::InvalidArgument | ErrorKind::Busy
+            ErrorKind::OutOfSpace
+                | ErrorKind::InvalidArgument
+                | ErrorKind::Busy
+                | ErrorKind::Unsupported
         )
     }
 

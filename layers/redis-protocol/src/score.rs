@@ -7,6 +7,9 @@ use crate::integer::{parse_integer, push_integer};
 /// Whole numbers up to this magnitude are printed with all their digits.
 const INTEGER_MAX: f64 = (1_u64 << 62) as f64;
 
+/// A double holds any whole number of so many digits.
+const EXACT_DIGITS: usize = 15;
+
 /// How many digits of a score are printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Precision {
@@ -125,6 +128,10 @@ fn loosened(text: &[u8]) -> &[u8] {
 fn parse(text: &[u8]) -> Option<(f64, bool)> {
     if let Some(whole) = parse_integer(text) {
         return Some((whole as f64, true));
+    }
+    if (1..=EXACT_DIGITS).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) {
+        let padded = text.iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0'));
+        return Some((padded as f64, true));
     }
     let text = std::str::from_utf8(text).ok()?;
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);

@@ -7,22 +7,11 @@ use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, OpKind, SimMachine}
 use ferrokit_testing::sample;
 
 use crate::support::{
-    Client, ENGINES, TestServer, Value, info_field, on_each_engine, request, until,
+    Client, ENGINES, TestServer, Value, counter, on_each_engine, pipeline, request, until,
 };
-
-/// Sends commands in one write, and returns their replies.
-fn pipeline(client: &mut Client, commands: &[String]) -> Vec<Value> {
-    let requests = commands.iter().flat_map(|it| request(&it.split(' ').collect::<Vec<_>>()));
-    client.send(&requests.collect::<Vec<_>>());
-    commands.iter().map(|_| client.read_value()).collect()
-}
 
 fn commands(texts: &[&str]) -> Vec<String> {
     texts.iter().map(|text| text.to_string()).collect()
-}
-
-fn counter(client: &mut Client, name: &str) -> usize {
-    info_field(client, name).parse().unwrap()
 }
 
 /// The elements of a collection of any type. Those of a table are sorted.

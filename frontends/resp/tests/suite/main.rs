@@ -73,6 +73,7 @@ mod traces;
 mod tracking;
 mod transactions;
 mod transports;
+mod update_runs;
 mod users;
 #[cfg(feature = "vector-sets")]
 mod vector_sets;

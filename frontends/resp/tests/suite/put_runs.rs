@@ -6,22 +6,11 @@ use ferrokit_server::{Config, Server};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 
 use crate::support::{
-    Client, TestServer, Value, info_field, on_each_engine_with_stopped_clock, request, until,
+    Client, TestServer, Value, counter, on_each_engine_with_stopped_clock, pipeline, request, until,
 };
-
-/// Sends commands in one write, and returns their replies.
-fn pipeline(client: &mut Client, commands: &[String]) -> Vec<Value> {
-    let requests = commands.iter().flat_map(|it| request(&it.split(' ').collect::<Vec<_>>()));
-    client.send(&requests.collect::<Vec<_>>());
-    commands.iter().map(|_| client.read_value()).collect()
-}
 
 fn sets(count: usize, options: &str) -> Vec<String> {
     (0..count).map(|number| format!("SET k{number} {number}{options}")).collect()
-}
-
-fn counter(client: &mut Client, name: &str) -> usize {
-    info_field(client, name).parse().unwrap()
 }
 
 fn is_error(reply: &Value) -> bool {
@@ -164,7 +153,8 @@ fn a_put_that_is_not_permitted_fails_alone() {
 fn start(machine: &SimMachine) -> Server {
     let mut config = Config::default();
     let engine = "lsm:/data?compression=none";
-    for (name, value) in [("port", "0"), ("engine", engine), ("appendfsync", "always")] {
+    let settings = [("port", "0"), ("engine", engine), ("appendfsync", "always"), ("workers", "1")];
+    for (name, value) in settings {
         config.set(name, value).unwrap();
     }
     Server::start(&machine.threaded_host(), &config).unwrap()
@@ -191,4 +181,117 @@ fn exactly_the_answered_puts_survive_a_full_device_and_the_loss_of_power() {
     after.set_capacity_bytes(u64::MAX);
     let server = start(&after);
     assert_eq!(Client::connect(server.port()).ask("DBSIZE").integer(), stored as i64);
+}
+
+/// A client whose command keeps its worker busy for a moment. The answer is 1400.
+fn blocking(port: u16) -> Client {
+    let mut blocker = Client::connect(port);
+    blocker.ask(&format!("MSET a {0}x b y{0}", "ab".repeat(700)));
+    blocker.send(b"LCS a b LEN\r\n");
+    blocker
+}
+
+/// Sends each command on a connection of its own, so that the one worker finds them all at once.
+fn at_once(port: u16, commands: &[String]) -> Vec<Value> {
+    let mut clients: Vec<_> = commands.iter().map(|_| Client::connect(port)).collect();
+    clients.iter_mut().for_each(|client| client.check("PING", "+PONG\r\n"));
+    let mut blocker = blocking(port);
+    for (client, command) in clients.iter_mut().zip(commands) {
+        client.send(&request(&command.split(' ').collect::<Vec<_>>()));
+    }
+    blocker.expect(b":1400\r\n");
+    clients.iter_mut().map(Client::read_value).collect()
+}
+
+#[test]
+fn the_puts_of_several_clients_share_a_write() {
+    let server = TestServer::with("memory:", |config| _ = config.set("workers", "1").unwrap());
+    let mut client = server.client();
+    let mut commands = sets(20, " EX 999");
+    commands[7] = "SETEX k7 0 invalid".into();
+    commands[9] = "MSET k9 9 other 1".into();
+    until("puts are combined", || {
+        client.ask("FLUSHALL");
+        client.ask("CONFIG RESETSTAT");
+        let replies = at_once(server.server.port(), &commands);
+        for (number, reply) in replies.iter().enumerate() {
+            assert_eq!(is_error(reply), number == 7, "{reply:?}");
+            let value = if number == 7 { "$-1\r\n".into() } else { bulk(number) };
+            client.check(&format!("GET k{number}"), &value);
+        }
+        assert!(client.ask("TTL k19").integer() > 900);
+        counter(&mut client, "combined_commands") > 2 * counter(&mut client, "combined_writes")
+    });
+}
+
+fn bulk(number: usize) -> String {
+    format!("${}\r\n{number}\r\n", number.to_string().len())
+}
+
+#[test]
+fn combined_puts_replace_collections_and_have_their_events() {
+    let server = TestServer::with("memory:", |config| _ = config.set("workers", "1").unwrap());
+    let mut client = server.client();
+    let mut subscriber = server.client();
+    let mut watcher = server.client();
+    client.ask(&format!("RPUSH k5{}", " element".repeat(2000)));
+    client.ask("CONFIG SET notify-keyspace-events K$");
+    subscriber.ask("PSUBSCRIBE __keyspace@0__:k*");
+    watcher.ask("WATCH k11");
+    assert!(!at_once(server.server.port(), &sets(20, "")).iter().any(is_error));
+    client.check("GET k5", &bulk(5));
+    let channel = |_| subscriber.read_value().array()[2].text().to_owned();
+    assert_eq!((0..20).map(channel).collect::<std::collections::HashSet<_>>().len(), 20);
+    watcher.ask("MULTI");
+    watcher.check("EXEC", "*-1\r\n");
+}
+
+#[test]
+fn the_answered_puts_of_many_clients_survive_a_full_device_and_the_loss_of_power() {
+    let machine = SimMachine::new(12);
+    let server = start(&machine);
+    let port = server.port();
+    at_once(port, &[]);
+    machine.set_capacity_bytes(machine.used_bytes() + (1 << 20));
+    let mut numbers = 0..;
+    // The client that blocks the worker has two keys.
+    let mut stored = 2;
+    until("the device is full", || {
+        // A worker counts its active connections by the clock.
+        machine.clock().advance(std::time::Duration::from_secs(1));
+        let set = |number| format!("SET {number} {}", "v".repeat(2000));
+        let commands: Vec<_> = numbers.by_ref().take(20).map(set).collect();
+        let refused = at_once(port, &commands).iter().filter(|it| is_error(it)).count();
+        stored += commands.len() - refused;
+        refused > 0
+    });
+    assert!(counter(&mut Client::connect(port), "combined_commands") > 0);
+    let after = machine.crash(CrashMode::DropUnsynced);
+    drop(server);
+    after.set_capacity_bytes(u64::MAX);
+    let server = start(&after);
+    assert_eq!(Client::connect(server.port()).ask("DBSIZE").integer(), stored as i64);
+}
+
+#[test]
+fn no_combined_write_takes_effect_during_a_pause() {
+    let server = TestServer::with("memory:", |config| _ = config.set("workers", "1").unwrap());
+    let mut pauser = server.client();
+    pauser.ask("SADD set first");
+    let mut writers: Vec<_> = (0..8).map(|_| server.client()).collect();
+    let state = ["DBSIZE".to_owned(), "SCARD set".to_owned()];
+    for round in 0..10 {
+        let mut blocker = blocking(server.server.port());
+        for (number, writer) in writers.iter_mut().enumerate() {
+            let key = format!("{round}:{number}");
+            writer.send(&request(&[["SET", &key, "v"], ["SADD", "set", &key]][round % 2]));
+        }
+        let pause = [&["CLIENT PAUSE 60000 WRITE".to_owned()], &state[..]].concat();
+        let at_first = pipeline(&mut pauser, &pause);
+        blocker.expect(b":1400\r\n");
+        assert_eq!(pipeline(&mut pauser, &state), at_first[1..]);
+        pauser.ask("CLIENT UNPAUSE");
+        assert!(!writers.iter_mut().any(|writer| is_error(&writer.read_value())));
+    }
+    pauser.check("SCARD set", ":41\r\n");
 }

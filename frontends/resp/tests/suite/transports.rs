@@ -153,20 +153,30 @@ fn a_unix_socket_replaces_only_a_stale_one() {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[expect(clippy::disallowed_methods, reason = "a directory for another process")]
 fn a_worker_sleeps_in_its_reactor_where_linux_has_one() {
     let text = |path: std::path::PathBuf| std::fs::read_to_string(path).unwrap_or_default();
     let release = text("/proc/sys/kernel/osrelease".into());
     let version: Vec<u32> = release.split('.').map_while(|number| number.parse().ok()).collect();
-    for io in ["auto", "threads"] {
+    let cases = [
+        ("--io auto", true),
+        ("--io threads", false),
+        ("--cluster-enabled yes", true),
+        ("--cluster-enabled yes --cluster-forwarding yes", false),
+    ];
+    for (flags, may_have_reactor) in cases {
         let directory = Directory::new();
-        let engine = format!("lsm:{}", directory.path());
-        let server = crate::support::ChildServer::start(&["--engine", &engine, "--io", io]);
+        let path = directory.path();
+        std::fs::create_dir_all(&path).unwrap();
+        let options = ["--dir", &path, "--engine", "lsm:data"].into_iter().chain(flags.split(' '));
+        let server = crate::support::ChildServer::start(&options.collect::<Vec<_>>());
         // Only a timer answers this.
         server.client().ask("BLPOP nothing 0.01");
         let threads = std::fs::read_dir(format!("/proc/{}/task", server.child.id())).unwrap();
         let mut names = threads.flatten().map(|thread| text(thread.path().join("comm")));
         let has_reactor = names.any(|name| name.starts_with("ferrokit-timers"));
-        assert_eq!(has_reactor, server.log.contains("io=\"uring\"") && version[..] >= [6, 15][..]);
+        let is_supported = server.log.contains("io=\"uring\"") && version[..] >= [6, 15][..];
+        assert_eq!(has_reactor, may_have_reactor && is_supported, "{flags}");
     }
 }
 

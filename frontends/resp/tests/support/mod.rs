@@ -463,3 +463,15 @@ pub(crate) fn orders(options: &[&str]) -> Vec<String> {
     };
     (0..options.len()).flat_map(with_first).collect()
 }
+
+/// Sends commands in one write, and returns their replies.
+pub(crate) fn pipeline(client: &mut Client, commands: &[String]) -> Vec<Value> {
+    let requests = commands.iter().flat_map(|it| request(&it.split(' ').collect::<Vec<_>>()));
+    client.send(&requests.collect::<Vec<_>>());
+    commands.iter().map(|_| client.read_value()).collect()
+}
+
+/// A field of INFO that is a number.
+pub(crate) fn counter(client: &mut Client, name: &str) -> usize {
+    info_field(client, name).parse().unwrap()
+}

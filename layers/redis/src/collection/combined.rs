@@ -4,6 +4,8 @@
 //! claim and the draft here, where the next command finds them. So the commands share the lock, the
 //! pages that they read, and the write of the engine.
 //!
+//! A write may instead collect [plain puts](crate::db::PlainPut) of any keys. It then holds no lock.
+//!
 //! Other readers see the collection as it was until the write [ends](Ending). That is linearizable
 //! if the frontend keeps two rules for a client whose command has taken part:
 //!
@@ -17,7 +19,6 @@ use smallvec::SmallVec;
 use super::sections::{FIELDS, MEMBERS};
 use super::table::{Table, page_of};
 use super::{Collection, pages, scored};
-use crate::concurrency::Boxed;
 use crate::concurrency::claims::Claim;
 use crate::db::Db;
 use crate::drafts::{CombinedWrite, Ending, OpenWrite, Sharing, Size};
@@ -40,6 +41,7 @@ impl CombinedWrite {
     pub fn accepts(&self, store: &Store, keyspace: KeyspaceId, key: &[u8]) -> bool {
         // Waiters are served after each single command, as in Redis.
         !store.waiters().may_await(keyspace, key)
+            && self.puts.accepts(keyspace)
             && self.open.as_ref().is_none_or(|open| {
                 open.claim.name().is(keyspace, key)
                     && open.expire_at.is_none_or(|at| store.now() < at)
@@ -63,30 +65,31 @@ impl CombinedWrite {
         // The member of a sorted set follows its score.
         let members =
             commands.map(|[first, last]| if *kind == Type::SortedSet { last } else { first });
-        let numbers: SmallVec<[_; 16]> =
-            members.map(|member| page_of(member, header.seed, buckets)).collect();
-        self.prefetch_pages(store, &numbers);
+        self.prefetch_pages(store, members.map(|it| page_of(it, header.seed, buckets)).collect());
     }
 
-    pub(crate) fn prefetch_pages(&self, store: &Store, numbers: &[PageNumber]) {
-        let Some(draft) = self.draft.as_ref().filter(|_| !numbers.is_empty()) else { return };
-        if let Some(resident) = &draft.resident {
-            resident.prefetch(numbers);
+    pub(crate) fn prefetch_pages(&self, store: &Store, mut numbers: SmallVec<[PageNumber; 16]>) {
+        let Some(draft) = &self.draft else { return };
+        if let Some(resident) = draft.residency() {
+            resident.prefetch(&mut numbers);
         }
-        // The commit needs the engine's copy of a resident page too.
-        pages::prefetch(store, &draft.header, numbers);
+        if !numbers.is_empty() {
+            pages::prefetch(store, &draft.header, &numbers);
+        }
     }
 
     /// Writes the changes, and sends their notifications in the name of `client`.
     pub async fn commit(&mut self, store: &Store, client: ClientId) -> Ending {
-        if let Some(open) = &self.open {
+        if let Some(keyspace) = self.puts.keyspace() {
+            store.db(keyspace, client, &mut Tally::default()).combining(self).commit_puts().await;
+        } else if let Some(open) = &self.open {
             let name = open.claim.name().clone();
             let kind = open.kind;
             let mut tally = Tally::default();
             let db = store.db(name.keyspace, client, &mut tally).with_durability(open.durability);
             if let Some(mut collection) = Collection::resume(db, &name.key, kind, self) {
-                let committed = collection.commit_now().await;
-                collection.end_combined(&committed);
+                // The ending has any failure.
+                let _ = collection.commit_all().await;
             }
         }
         self.take_ending().unwrap_or(Ending::Written(CommitTicket::NONE))
@@ -95,14 +98,13 @@ impl CombinedWrite {
 
 impl<'c> Collection<'c> {
     /// Opens a collection for changes, as a part of `combined`, which is open. That never waits.
+    #[inline(always)]
     pub(super) fn join_combined(
         db: Db<'c>,
         key: &'c [u8],
         kind: Kind,
         combined: &'c mut CombinedWrite,
-    ) -> Result<Self> {
-        // Another command may commit these changes.
-        ferrokit_work::note_write();
+    ) -> Result<Box<Self>> {
         let open = combined.open.as_ref().filter(|open| open.claim.name().is(db.keyspace, key));
         let open = open.ok_or(Refusal::text("ERR the combined write is of another key"))?;
         db.touch_hashed(open.claim.name().hash);
@@ -112,37 +114,23 @@ impl<'c> Collection<'c> {
         Self::resume(db, key, kind, combined).ok_or(Refusal::text("ERR the collection is in use"))
     }
 
-    /// Opens a collection for changes. If the key exists, that opens `combined`.
-    pub(super) fn begin_combined(
-        db: Db<'c>,
-        key: &'c [u8],
-        kind: Kind,
-        combined: &'c mut CombinedWrite,
-    ) -> Boxed<'c, Self> {
-        Box::pin(async move {
-            // Another command may commit these changes.
-            ferrokit_work::note_write();
-            let mut collection = Self::new(db, key, kind);
-            collection.lock().await;
-            collection.read_head().await?;
-            collection.check_merge_rule()?;
-            collection.begin_description();
-            if collection.exists
-                && let Some(claim) = collection.claim.as_mut().and_then(Claim::take_owned)
-            {
-                combined.open = Some(OpenWrite {
-                    claim,
-                    kind,
-                    expire_at: collection.expire_at,
-                    ticket: CommitTicket::NONE,
-                    durability: collection.db.durability(),
-                    revision: collection.draft.revision(),
-                    header: collection.draft.header,
-                });
-                collection.sharing = Sharing::Combined(combined);
-            }
-            Ok(collection)
-        })
+    /// Opens `combined` with this collection, if that exists. Its key is locked.
+    #[inline]
+    pub(super) fn begin_combined(&mut self, combined: &'c mut CombinedWrite) {
+        if self.exists
+            && let Some(claim) = self.claim.as_mut().and_then(Claim::take_owned)
+        {
+            combined.open = Some(OpenWrite {
+                claim,
+                kind: self.kind,
+                expire_at: self.expire_at,
+                ticket: CommitTicket::NONE,
+                durability: self.db.durability(),
+                revision: self.draft.revision(),
+                header: self.draft.header,
+            });
+            self.sharing = Sharing::Combined(combined);
+        }
     }
 
     #[inline]
@@ -151,7 +139,7 @@ impl<'c> Collection<'c> {
         key: &'c [u8],
         kind: Kind,
         combined: &'c mut CombinedWrite,
-    ) -> Option<Self> {
+    ) -> Option<Box<Self>> {
         let open = combined.open.as_ref()?;
         let hash = open.claim.name().hash;
         let mut collection = Self::with_draft(db, key, hash, kind, combined.draft.take()?);
@@ -187,6 +175,7 @@ impl<'c> Collection<'c> {
         open.revision = self.draft.revision();
         open.header = self.draft.header;
         open.expire_at = self.expire_at;
+        self.is_left_to_combined = true;
         true
     }
 
@@ -213,6 +202,7 @@ impl<'c> Collection<'c> {
     #[inline]
     pub(super) fn end_combined(&mut self, committed: &Result<()>) {
         let Sharing::Combined(combined) = std::mem::take(&mut self.sharing) else { return };
+        self.draft.resident = None;
         let read = combined.open.as_ref().map_or(CommitTicket::NONE, |open| open.ticket);
         combined.end(match committed {
             Ok(()) => Ending::Written(read.join(self.db.tally.ticket)),
@@ -227,14 +217,17 @@ impl<'c> Collection<'c> {
         match &mut combined.open {
             Some(open)
                 if open.revision == self.draft.revision()
-                    && open.header == self.draft.header
+                    && (self.is_left_to_combined || open.header == self.draft.header)
                     && !self.has_open_steps() =>
             {
                 open.ticket = open.ticket.join(self.db.tally.ticket);
                 combined.draft = self.draft.take();
             }
             // The command has given up, and its changes cannot be told from the earlier ones.
-            _ => combined.end(Ending::Discarded),
+            _ => {
+                self.draft.resident = None;
+                combined.end(Ending::Discarded);
+            }
         }
     }
 }

@@ -8,11 +8,10 @@ use ferrokit_engine::{
     Edit, EditBatch, Error, ErrorKind, KeyspaceId, Parts, UnixMillis, Update, WriteOptions,
     Written, shrinking,
 };
-use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 
 use super::Collection;
-use crate::concurrency::Boxed;
+use crate::concurrency::{Boxed, MaybeReady, or_fail};
 use crate::drafts::{Buffer, Change, Sharing};
 use crate::layout::header::Header;
 use crate::layout::keyspaces::{OWNERS, PAGES};
@@ -29,10 +28,10 @@ const FREE_NODES_KEPT: u32 = 16;
 
 /// A changed value with its key.
 #[derive(Clone, Copy)]
-struct ValueWrite<'a> {
+pub(super) struct ValueWrite<'a> {
     keyspace: KeyspaceId,
-    key: &'a [u8],
-    buffer: &'a Buffer,
+    pub(super) key: &'a [u8],
+    pub(super) buffer: &'a Buffer,
     expire_at: Option<UnixMillis>,
 }
 
@@ -58,7 +57,7 @@ impl ValueWrite<'_> {
         store.commit(Write::edit(keyspace, key, &[], &mut unless_expired), options).await
     }
 
-    fn add_to_batch(self, store: &Store, batch: &mut EditBatch) {
+    pub(super) fn add_to_batch(self, store: &Store, batch: &mut EditBatch) {
         let Self { keyspace, key, buffer, expire_at } = self;
         match buffer.splices().filter(|_| store.takes_edit_batches()) {
             Some(splices) => _ = batch.edit(keyspace, key, splices, expire_at),
@@ -87,20 +86,25 @@ impl Collection<'_> {
     ///
     /// # Errors
     /// The engine's errors.
-    pub(crate) fn commit(&mut self) -> impl Future<Output = Result<()>> {
-        compiled_once(async move {
-            self.end_command();
-            self.check_mergeable()?;
-            if self.defer_commit() {
-                return Ok(());
-            }
+    pub(crate) fn commit(&mut self) -> MaybeReady<'_, ()> {
+        self.end_command();
+        or_fail!(self.check_mergeable());
+        if self.defer_commit() {
+            return MaybeReady::ok(());
+        }
+        self.commit_all()
+    }
+
+    /// Also writes the changes that earlier commands have left to a combined write.
+    pub(super) fn commit_all(&mut self) -> MaybeReady<'_, ()> {
+        MaybeReady::later(move || async move {
             let committed = self.commit_now().await;
             self.end_combined(&committed);
             committed
         })
     }
 
-    pub(super) async fn commit_now(&mut self) -> Result<()> {
+    async fn commit_now(&mut self) -> Result<()> {
         self.admit_growth()?;
         self.prepare_commit().await?;
         self.draft.reserve_for_commit();
@@ -156,6 +160,7 @@ impl Collection<'_> {
             self.db.suspect(self.draft.header.pages());
         }
         self.db.suspect(self.replaced_id);
+        self.draft.resident = None;
         self.claim = None;
         Ok(())
     }
@@ -218,11 +223,11 @@ impl Collection<'_> {
 
     /// Whether the head still names its pages after the commit. Otherwise they stay as they are,
     /// until the reclaimer deletes them.
-    fn keeps_pages(&self) -> bool {
+    pub(super) fn keeps_pages(&self) -> bool {
         self.draft.head.change != Change::Removed && self.draft.header.pages().is_some()
     }
 
-    fn head_write(&self) -> ValueWrite<'_> {
+    pub(super) fn head_write(&self) -> ValueWrite<'_> {
         ValueWrite {
             keyspace: self.db.keyspace,
             key: self.key,
@@ -231,7 +236,7 @@ impl Collection<'_> {
         }
     }
 
-    fn for_each_page_write(&self, mut take: impl FnMut(ValueWrite<'_>)) {
+    pub(super) fn for_each_page_write(&self, mut take: impl FnMut(ValueWrite<'_>)) {
         if self.keeps_pages() {
             for (number, buffer) in self.draft.changed_pages() {
                 take(ValueWrite {
@@ -332,7 +337,6 @@ impl Collection<'_> {
         };
         if let Some(written) = written {
             self.db.tally.join(written.ticket);
-            self.leave_resident(pages > 0);
         }
         if let Some(at) = self.expire_at.filter(|_| self.draft.head.change != Change::Removed) {
             store.note_expiry(keyspace, self.key, at);
@@ -345,21 +349,16 @@ impl Collection<'_> {
         record: Option<&mut Record<'_>>,
         options: &WriteOptions,
     ) -> Result<Option<Written>> {
-        let store = self.db.store;
         let mut batch = std::mem::take(&mut self.draft.batch);
-        let long_pages = if self.keeps_pages() { self.draft.lend_long_pages() } else { Vec::new() };
-        for page in &long_pages {
-            let key = page.number.key(self.draft.header.id);
-            batch.writes.put_shared(PAGES, &key, Arc::clone(&page.bytes), None);
-        }
-        self.for_each_page_write(|write| write.add_to_batch(store, &mut batch));
-        if self.draft.head.change != Change::None {
-            self.head_write().add_to_batch(store, &mut batch);
-        }
-        let written = store.commit_batch(&mut batch, record, options).await;
-        batch.clear();
+        let behind = match record.is_none() && self.keeps_pages() && self.may_write_behind() {
+            true => self.write_behind(&mut batch, options).await.transpose(),
+            false => None,
+        };
+        let written = match behind {
+            Some(written) => written,
+            None => self.write_through(&mut batch, record, options).await,
+        };
         self.draft.batch = batch;
-        self.draft.end_lending(long_pages, written.is_ok());
         match written {
             // The head has expired since it was read, and takes the command's changes with it.
             Err(error) if error.kind() == ErrorKind::NotFound && self.expire_at.is_some() => {
@@ -371,5 +370,35 @@ impl Collection<'_> {
             }
             written => Ok(Some(written?)),
         }
+    }
+
+    /// Gives the engine all changes to apply.
+    async fn write_through(
+        &mut self,
+        batch: &mut EditBatch,
+        record: Option<&mut Record<'_>>,
+        options: &WriteOptions,
+    ) -> ferrokit_engine::Result<Written> {
+        let store = self.db.store;
+        let has_latch = self.keeps_pages() && self.draft.changed_pages().next().is_some();
+        let long_pages = if self.keeps_pages() { self.draft.lend_long_pages() } else { Vec::new() };
+        for page in &long_pages {
+            let key = page.number.key(self.draft.header.id);
+            batch.writes.put_shared(PAGES, &key, Arc::clone(&page.bytes), None);
+        }
+        self.for_each_page_write(|write| write.add_to_batch(store, batch));
+        if self.draft.head.change != Change::None {
+            self.head_write().add_to_batch(store, batch);
+        }
+        let written = store.commit_batch(batch, record, options).await;
+        batch.clear();
+        // After long pages the draft drops all, so the resident ones take the commit for another's.
+        self.draft.end_lending(long_pages, written.is_ok());
+        if let Ok(written) = &written
+            && has_latch
+        {
+            self.keep_stored_pages(written.ticket);
+        }
+        written
     }
 }

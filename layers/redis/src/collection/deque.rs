@@ -10,10 +10,10 @@ use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 
 use super::Collection;
-use super::tree::{Capacity, NODE_BYTES_MAX, Tree, Visit, owned_if_long};
-use crate::concurrency::Boxed;
+use super::tree::{Capacity, Group, NODE_BYTES_MAX, Tree, Visit, owned_if_long};
+use crate::concurrency::{Boxed, MaybeReady, or_fail};
 use crate::drafts::Place;
-use crate::layout::element::{Element, Encoded, elements, len_of_first};
+use crate::layout::element::{Element, Encoded, element_at, len_of_first};
 use crate::layout::header::{Header, Section};
 
 /// A buffer that has reached one of these is full.
@@ -21,6 +21,12 @@ const BUFFER_BYTES: usize = 1024;
 const BUFFER_ELEMENTS: usize = 64;
 /// The longest element in a buffer.
 const SHORT_BYTES_MAX: usize = 160;
+/// What an empty buffer takes from the tree. It has room for some pushes afterwards.
+const REFILL: Group = Group {
+    value_bytes_max: SHORT_BYTES_MAX,
+    bytes_max: BUFFER_BYTES * 7 / 8,
+    count_max: BUFFER_ELEMENTS * 7 / 8,
+};
 /// A longer element never shares the head with another.
 pub(crate) const HEAD_ELEMENT_BYTES_MAX: usize = NODE_BYTES_MAX;
 
@@ -149,42 +155,35 @@ impl Deque {
 
     /// Adds an element. One with a key must go to the back, and have the highest key.
     #[inline]
-    pub(crate) fn push(
-        collection: &mut Collection<'_>,
+    pub(crate) fn push<'a>(
+        collection: &'a mut Collection<'_>,
         end: End,
         element: Element<'_>,
-    ) -> impl Future<Output = Result<()>> {
-        Self::push_encoded(collection, end, element.encode())
+    ) -> MaybeReady<'a, ()> {
+        Self::push_encoded(collection, end, &mut element.encode())
     }
 
-    /// As [`push`](Self::push).
-    pub(crate) fn push_encoded(
-        collection: &mut Collection<'_>,
+    /// As [`push`](Self::push). It may take the bytes out of `encoded`.
+    pub(crate) fn push_encoded<'a>(
+        collection: &'a mut Collection<'_>,
         end: End,
-        mut encoded: Encoded,
-    ) -> impl Future<Output = Result<()>> {
-        compiled_once(async move {
-            let buffer = *end.buffer().section(collection);
-            let is_buffered =
-                encoded.len() <= SHORT_BYTES_MAX && MIDDLE.section(collection).shape > 0;
-            if !is_buffered && buffer.count > 0 {
-                Box::pin(spill(collection, end, buffer.count)).await?;
-            } else if is_full(&buffer) {
-                // Some stay, so that a pop that follows does not fetch the others back.
-                Box::pin(spill(collection, end, buffer.count * 7 / 8)).await?;
-            }
-            if !is_buffered {
-                let rank = end.ranks(0, MIDDLE.len(collection)).start;
-                return MIDDLE.insert(collection, rank, owned_if_long(&mut encoded), 1).await;
-            }
-            splice_buffer(
-                collection,
-                end,
-                end.ranks(0, end.buffer().section(collection).len),
-                &encoded,
-                1,
-            );
-            Ok(())
+        encoded: &mut Encoded,
+    ) -> MaybeReady<'a, ()> {
+        let buffer = end.buffer().section(collection);
+        let is_buffered = encoded.len() <= SHORT_BYTES_MAX && MIDDLE.section(collection).shape > 0;
+        let spilled = match is_buffered {
+            false => buffer.count,
+            // Some stay, so that a pop that follows does not fetch the others back.
+            true if is_full(buffer) => buffer.count * 7 / 8,
+            true => 0,
+        };
+        if spilled == 0 {
+            return add_at_end(collection, end, encoded, is_buffered);
+        }
+        let mut encoded = std::mem::take(encoded);
+        MaybeReady::later(move || async move {
+            spill(collection, end, spilled).await?;
+            add_at_end(collection, end, &mut encoded, is_buffered).await
         })
     }
 
@@ -212,30 +211,31 @@ impl Deque {
     }
 
     /// Visits and removes up to `count` elements without keys. Returns how many there were.
-    pub(crate) fn pop(
-        collection: &mut Collection<'_>,
+    pub(crate) fn pop<'a>(
+        collection: &'a mut Collection<'_>,
         end: End,
         count: usize,
-        visit: &mut (dyn FnMut(&[u8]) + Send),
-    ) -> impl Future<Output = Result<usize>> {
-        compiled_once(async move {
-            let mut buffered = elements(collection.draft.bytes(Place::Section(end.buffer().0)));
-            if count == 1
-                && let Some((range, outermost)) =
-                    if end == End::Front { buffered.next() } else { buffered.last() }
-            {
-                visit(outermost.value);
-                splice_buffer(collection, end, range, &[], -1);
-                return Ok(1);
-            }
-            if count == 1 && MIDDLE.len(collection) > 0 {
-                let len = MIDDLE.pop(collection, end, visit).await?;
-                // The neighbours of a long element are likely to be long too.
-                if len <= SHORT_BYTES_MAX && MIDDLE.section(collection).shape > 0 {
-                    refill(collection, end).await?;
+        visit: &'a mut (dyn FnMut(&[u8]) + Send + '_),
+    ) -> MaybeReady<'a, usize> {
+        let buffered = end.buffer().len(collection);
+        if count == 1 && buffered > 0 {
+            let bytes = collection.draft.bytes(Place::Section(end.buffer().0));
+            let found = element_at(bytes, len_of_first(end.ranks(1, buffered).start, bytes));
+            let (range, outermost) = or_fail!(found.ok_or_else(|| collection.damaged()));
+            visit(outermost.value);
+            splice_buffer(collection, end, range, &[], -1);
+            return MaybeReady::ok(1);
+        }
+        if count == 1 && MIDDLE.len(collection) > 0 {
+            return MaybeReady::later(move || async move {
+                let (next, count) = MIDDLE.pop(collection, end, REFILL, visit).await?;
+                if count > 0 {
+                    splice_buffer(collection, end, 0..0, &next, count.cast_signed());
                 }
-                return Ok(1);
-            }
+                Ok(1)
+            });
+        }
+        MaybeReady::later(move || async move {
             let ranks = end.ranks(count, Self::len(collection));
             let reaches_pages = ranks.len() > end.buffer().len(collection);
             let mut visit = |element: Element<'_>| {
@@ -298,6 +298,23 @@ fn parts(collection: &Collection<'_>, ranks: Range<usize>) -> [(Tree, Range<usiz
     })
 }
 
+/// Adds an element to the buffer of an end, or to the tree if that buffer is empty.
+#[inline]
+fn add_at_end<'a>(
+    collection: &'a mut Collection<'_>,
+    end: End,
+    encoded: &mut Encoded,
+    is_buffered: bool,
+) -> MaybeReady<'a, ()> {
+    if !is_buffered {
+        let rank = end.ranks(0, MIDDLE.len(collection)).start;
+        return MIDDLE.insert(collection, rank, owned_if_long(encoded), 1);
+    }
+    let at = end.ranks(0, end.buffer().section(collection).len);
+    splice_buffer(collection, end, at, encoded, 1);
+    MaybeReady::ok(())
+}
+
 /// Replaces bytes of a buffer, which gains `added` elements by that.
 fn splice_buffer(
     collection: &mut Collection<'_>,
@@ -328,11 +345,12 @@ async fn spill(collection: &mut Collection<'_>, end: End, count: usize) -> Resul
     let inner_end = if end == End::Front { End::Back } else { End::Front };
     let ranks = inner_end.ranks(count, buffer.len(collection));
     let bytes = collection.draft.bytes(Place::Section(buffer.0));
-    let moved = bytes[len_of_first(ranks.start, bytes)..len_of_first(ranks.end, bytes)].to_vec();
-    buffer.remove_range(collection, ranks).await?;
-    MIDDLE
-        .insert(collection, end.ranks(0, MIDDLE.len(collection)).start, moved[..].into(), count)
-        .await
+    let start = len_of_first(ranks.start, bytes);
+    let range = start..start + len_of_first(ranks.len(), &bytes[start..]);
+    let moved = bytes[range.clone()].to_vec();
+    splice_buffer(collection, end, range, &[], -count.cast_signed());
+    let rank = end.ranks(0, MIDDLE.len(collection)).start;
+    MIDDLE.insert(collection, rank, moved.into(), count).await
 }
 
 /// Moves short elements from an end of the tree to its empty buffer.
@@ -342,7 +360,9 @@ fn refill<'a>(collection: &'a mut Collection<'_>, end: End) -> Boxed<'a, ()> {
         let mut moved = Vec::new();
         let mut count = 0;
         let mut take = |element: Element<'_>| {
-            if element.value.len() > SHORT_BYTES_MAX || moved.len() > BUFFER_BYTES * 3 / 4 {
+            if element.value.len() > REFILL.value_bytes_max
+                || moved.len() + element.encoded_len() > REFILL.bytes_max
+            {
                 return ControlFlow::Break(());
             }
             let encoded = element.encode();
@@ -354,7 +374,7 @@ fn refill<'a>(collection: &'a mut Collection<'_>, end: End) -> Boxed<'a, ()> {
             ControlFlow::Continue(())
         };
         MIDDLE
-            .visit_starts(collection, end.ranks(BUFFER_ELEMENTS * 7 / 8, len), end, 0, &mut take)
+            .visit_starts(collection, end.ranks(REFILL.count_max, len), end, 0, &mut take)
             .await?;
         MIDDLE.remove_range(collection, end.ranks(count, len)).await?;
         splice_buffer(collection, end, 0..0, &moved, count.cast_signed());

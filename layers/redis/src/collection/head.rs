@@ -145,6 +145,9 @@ impl<'a> Head<'a> {
 
 /// Adds the one splice that turns the bytes at an offset from `old` into `new`, if they differ.
 pub(crate) fn splice_difference(offset: usize, old: &[u8], new: &[u8], edit: &mut Edit) {
+    if old == new {
+        return;
+    }
     let is_equal = |(old, new): &(&u8, &u8)| old == new;
     let start = old.iter().zip(new).take_while(is_equal).count();
     let old = &old[start..];

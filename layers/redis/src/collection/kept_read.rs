@@ -3,63 +3,91 @@
 //! They are valid while the version of the key's stripe stays. Only writes through the store change
 //! that, so a frontend whose users can also write to the engine must not keep reads.
 
-use ferrokit_engine::CommitTicket;
-use ferrokit_primitives::compiled_once;
-use ferrokit_protocol::refusal::Result;
+use async_lock::RwLockReadGuard;
+use ferrokit_engine::{CommitTicket, UnixMillis};
 
 use super::Collection;
-use crate::concurrency::key_name::KeyName;
-use crate::drafts::{KeptRead, LentDraft, ReadSource, Sharing};
+use crate::concurrency::key_name::{KeyHash, KeyName};
+use crate::db::Db;
+use crate::drafts::{Draft, KeptRead, ReadSource, Sharing};
+use crate::layout::kind::Kind;
 
 /// A read that has copied more is not kept.
 const BYTES_MAX: usize = 32 << 10;
 
-impl<'c> Collection<'c> {
-    /// Takes the head and the pages from `kept` if they are valid, and otherwise reads the head.
-    pub(super) fn read_again(
+/// The copies of a kept read, while they are valid.
+pub(super) struct Copies<'s> {
+    draft: Box<Draft>,
+    hash: KeyHash,
+    kind: Kind,
+    expire_at: Option<UnixMillis>,
+    ticket: CommitTicket,
+    latch: Option<RwLockReadGuard<'s, ()>>,
+}
+
+impl KeptRead {
+    /// Takes the head and the pages out, if they are valid and no writer has their latch.
+    #[inline]
+    pub(super) fn try_take<'s>(
         &mut self,
-        kept: &'c mut KeptRead,
-    ) -> impl Future<Output = Result<()>> {
-        compiled_once(async move {
-            let store = self.db.store;
-            if let Some(source) = &kept.source
-                && source.name.is(self.db.keyspace, self.key)
-                && source.kind == self.kind
-                && source.expire_at.is_none_or(|at| store.now() < at)
-                && let Some(pages) = kept.draft.as_ref().map(|draft| draft.header.pages())
-            {
-                let latch = match pages {
-                    Some(id) => Some(store.paging().share(id).await),
-                    None => None,
-                };
-                if store.stripes().version(self.hash) == Some(source.version)
-                    && let Some(draft) = kept.draft.take()
-                {
-                    self.draft = LentDraft::new(draft);
-                    self.exists = true;
-                    self.expire_at = source.expire_at;
-                    self.latch = latch;
-                    self.db.tally.join(source.ticket);
-                    self.db.touch_hashed(self.hash);
-                    self.sharing = Sharing::Read(kept);
-                    return Ok(());
-                }
-            }
-            kept.clear();
-            let version = store.stripes().version(self.hash);
-            self.read_head_latched().await?;
-            if let Some(version) = version.filter(|_| self.exists) {
-                kept.source = Some(ReadSource {
-                    name: KeyName::with_hash(self.hash, self.db.keyspace, self.key),
-                    kind: self.kind,
-                    version,
-                    expire_at: self.expire_at,
-                    ticket: CommitTicket::NONE,
-                });
-                self.sharing = Sharing::Read(kept);
-            }
-            Ok(())
+        db: &Db<'s>,
+        key: &[u8],
+        kind: Kind,
+    ) -> Option<Copies<'s>> {
+        let store = db.store;
+        let source = self.source.as_ref().filter(|it| it.name.is(db.keyspace, key))?;
+        if source.kind != kind || source.expire_at.is_some_and(|at| at <= store.now()) {
+            return None;
+        }
+        let latch = match self.draft.as_ref()?.header.pages() {
+            Some(id) => Some(store.paging().try_share(id)?),
+            None => None,
+        };
+        let hash = source.name.hash;
+        let draft =
+            self.draft.take_if(|_| store.stripes().version(hash) == Some(source.version))?;
+        Some(Copies {
+            draft,
+            hash,
+            kind,
+            expire_at: source.expire_at,
+            ticket: source.ticket,
+            latch,
         })
+    }
+}
+
+impl<'c> Collection<'c> {
+    /// Opens a collection on the copies of the last read, which go back to `kept` afterwards.
+    #[inline]
+    pub(super) fn read_again(
+        mut db: Db<'c>,
+        key: &'c [u8],
+        copies: Copies<'c>,
+        kept: &'c mut KeptRead,
+    ) -> Box<Self> {
+        db.tally.join(copies.ticket);
+        db.touch_hashed(copies.hash);
+        db.looked_up(key, true);
+        let mut collection = Self::with_draft(db, key, copies.hash, copies.kind, copies.draft);
+        collection.exists = true;
+        collection.expire_at = copies.expire_at;
+        collection.latch = copies.latch;
+        collection.sharing = Sharing::Read(kept);
+        collection
+    }
+
+    /// Makes the end of the command leave its copies in `kept`. The head was read at this `version`
+    /// of its stripe, or later.
+    pub(super) fn keep_in(&mut self, kept: &'c mut KeptRead, version: u64) {
+        kept.source = Some(ReadSource {
+            name: KeyName::with_hash(self.hash, self.db.keyspace, self.key),
+            kind: self.kind,
+            version,
+            expire_at: self.expire_at,
+            ticket: CommitTicket::NONE,
+        });
+        self.sharing = Sharing::Read(kept);
     }
 
     /// Leaves the copies to the next read.

@@ -103,9 +103,7 @@ impl Deque {
 impl Collection<'_> {
     /// Keeps the reclaimer from the pages until the commit.
     pub(crate) async fn lock_for_pages(&mut self) {
-        if self.claim.is_none() {
-            self.lock().await;
-        }
+        self.lock().await;
     }
 
     /// Writes the stored form of a new collection, unless that has pages. Returns whether it did.

@@ -26,6 +26,7 @@ mod loading;
 mod open;
 mod pages;
 pub mod read_ahead;
+mod read_head;
 mod relocation;
 mod resident;
 mod rewriting;
@@ -43,9 +44,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use async_lock::RwLockReadGuard;
-use ferrokit_engine::{Entry, UnixMillis};
-use ferrokit_primitives::compiled_once;
-use ferrokit_protocol::refusal::{Refusal, Result};
+use ferrokit_engine::UnixMillis;
+use ferrokit_protocol::refusal::Result;
 
 pub(crate) use self::deque::Deque;
 pub use self::deque::End;
@@ -57,8 +57,8 @@ use self::sections::STATE;
 pub(crate) use self::table::{LongValues, page_of};
 pub(crate) use self::tree::Tree;
 pub(crate) use self::write_ahead::ADDED_AT_ONCE;
-use crate::concurrency::claims::{Claim, Claimed};
-use crate::concurrency::key_name::{KeyHash, KeyName};
+use crate::concurrency::claims::Claim;
+use crate::concurrency::key_name::KeyHash;
 use crate::concurrency::pace;
 use crate::db::Db;
 use crate::drafts::{Change, Draft, LentDraft, Place, Sharing, Size};
@@ -71,6 +71,8 @@ use crate::store::Snapshot;
 use crate::store::Store;
 
 /// A collection that is open for one command. An absent key is opened as an empty collection.
+///
+/// It lies in a box, since every future that passed it on would copy it.
 pub(crate) struct Collection<'c> {
     db: Db<'c>,
     key: &'c [u8],
@@ -98,14 +100,16 @@ pub(crate) struct Collection<'c> {
     /// Keeps other writers away, unless a transaction does.
     claim: Option<Claim<'c>>,
     sharing: Sharing<'c>,
+    /// Whether the commit has left the changes to a combined write.
+    is_left_to_combined: bool,
 }
 
 impl Drop for Collection<'_> {
     #[inline]
     fn drop(&mut self) {
         match std::mem::take(&mut self.sharing) {
-            Sharing::None if self.draft.resident.is_some() => self.leave_resident(false),
-            Sharing::None => {}
+            // Before the claim, so that the next writer finds the pages free.
+            Sharing::None => self.draft.resident = None,
             Sharing::Combined(combined) => self.leave_combined(combined),
             Sharing::Read(kept) => self.keep_read(kept),
         }
@@ -114,14 +118,21 @@ impl Drop for Collection<'_> {
 
 impl<'c> Collection<'c> {
     #[inline]
-    fn new(db: Db<'c>, key: &'c [u8], kind: Kind) -> Self {
+    fn new(db: Db<'c>, key: &'c [u8], kind: Kind) -> Box<Self> {
         let hash = KeyHash::of(db.keyspace, key);
         Self::with_draft(db, key, hash, kind, Draft::take())
     }
 
     #[inline]
-    fn with_draft(db: Db<'c>, key: &'c [u8], hash: KeyHash, kind: Kind, draft: Box<Draft>) -> Self {
-        Self {
+    fn with_draft(
+        db: Db<'c>,
+        key: &'c [u8],
+        hash: KeyHash,
+        kind: Kind,
+        draft: Box<Draft>,
+    ) -> Box<Self> {
+        let memory = Box::new_uninit();
+        let collection = Self {
             db,
             key,
             hash,
@@ -139,75 +150,9 @@ impl<'c> Collection<'c> {
             snapshot: None,
             claim: None,
             sharing: Sharing::None,
-        }
-    }
-
-    #[inline]
-    pub(crate) fn lock(&mut self) -> impl Future<Output = ()> {
-        compiled_once(async move {
-            if self.db.overlay.is_none() {
-                let name = KeyName::with_hash(self.hash, self.db.keyspace, self.key);
-                self.claim = Some(self.db.store.stripes().claim(Claimed::One(name)).await);
-            }
-        })
-    }
-
-    /// Reads the head, and shares the latch of the pages that belong to it.
-    #[inline]
-    fn read_head_latched(&mut self) -> impl Future<Output = Result<()>> {
-        compiled_once(async move {
-            let store = self.db.store;
-            let mut latched_id = None;
-            loop {
-                let version = store.stripes().version(self.hash);
-                self.read_head().await?;
-                let Some(id) = self.draft.header.pages() else { return Ok(()) };
-                if latched_id == Some(id) || self.db.overlay.is_some() {
-                    return Ok(());
-                }
-                self.latch = None;
-                self.latch = Some(store.paging().share(id).await);
-                latched_id = Some(id);
-                // After a write since the head was read, the pages may belong to a later head.
-                if version.is_some() && store.stripes().version(self.hash) == version {
-                    return Ok(());
-                }
-            }
-        })
-    }
-
-    fn read_head(&mut self) -> impl Future<Output = Result<()>> {
-        compiled_once(async move {
-            let head = &mut self.draft.head;
-            let mut is_of_kind = false;
-            self.expire_at = None;
-            let mut visit = |entry: Entry<'_>| {
-                is_of_kind = self.kind.strip_from(entry.value).is_some();
-                if is_of_kind {
-                    head.reset(entry.value, Change::None);
-                    self.expire_at = entry.expire_at;
-                }
-            };
-            self.exists = self.db.peek_entry(self.key, &mut visit).await?;
-            if !self.exists {
-                self.clear_head();
-                return Ok(());
-            }
-            self.db.touch_hashed(self.hash);
-            if !is_of_kind {
-                return Err(Refusal::WRONG_TYPE);
-            }
-            let mut contents = self.kind.strip_from(&self.draft.head.bytes).unwrap_or_default();
-            let header = Header::take(&mut contents).ok_or_else(|| self.damaged())?;
-            if header.contents_len() != contents.len() {
-                return Err(self.damaged());
-            }
-            self.draft.header_len = self.draft.head.bytes.len() - contents.len();
-            self.draft.size_before = Size::of(&header, self.kind);
-            self.draft.header = header;
-            self.take_resident();
-            Ok(())
-        })
+            is_left_to_combined: false,
+        };
+        Box::write(memory, collection)
     }
 
     fn clear_head(&mut self) {
@@ -337,7 +282,7 @@ impl<'c> Collection<'c> {
     /// Overwrites bytes of a value that a table has [located](table::Table::place_of_value).
     #[inline]
     pub(crate) fn overwrite(&mut self, place: Place, start: usize, bytes: &[u8]) {
-        self.draft.splice(place, start..start + bytes.len(), bytes);
+        self.draft.overwrite(place, start, bytes);
     }
 
     /// Sends an event after the commit. The key then counts as modified, even if no byte differs.
@@ -361,6 +306,7 @@ impl<'c> Collection<'c> {
 
     /// Lets other tasks run, if a command has worked on many elements. A command of a few elements
     /// never pauses, because it would keep the key's other writers waiting.
+    #[inline]
     pub(crate) async fn pace(&self, elements_done: usize) {
         if elements_done % PACE == PACE - 1 {
             pace::note_work(PACE);

@@ -6,8 +6,9 @@ use ferrokit_protocol::refusal::{Refusal, RefusalKind, Result, unless_damaged};
 
 use super::Collection;
 use super::pages::damaged;
+use crate::concurrency::MaybeReady;
 use crate::db::Db;
-use crate::drafts::Sharing;
+use crate::drafts::{CombinedWrite, Sharing};
 use crate::layout::header::Header;
 use crate::layout::kind::Kind;
 use crate::layout::value::{Type, Value};
@@ -16,10 +17,16 @@ use crate::listeners::events::{EventClass, Interest};
 const UNKNOWN_TYPE: Refusal = Refusal::text("ERR a later version has written this type of value");
 
 /// A value of any type, as of one moment.
-#[expect(clippy::large_enum_variant, reason = "it is taken apart at once")]
 pub(crate) enum Peeked<'c> {
     String(Vec<u8>),
-    Collection(Collection<'c>),
+    Collection(Box<Collection<'c>>),
+}
+
+/// Whether an opening counts as a hit or a miss.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lookup {
+    Counted,
+    Uncounted,
 }
 
 impl Db<'_> {
@@ -39,20 +46,47 @@ impl Db<'_> {
     ///
     /// # Errors
     /// `WRONG_TYPE`; the engine's errors.
-    pub(crate) async fn read_collection<'c>(
+    #[inline]
+    pub(crate) fn read_collection<'c>(
         &'c mut self,
         key: &'c [u8],
         kind: impl Into<Kind>,
-    ) -> Result<Collection<'c>> {
+    ) -> MaybeReady<'c, Box<Collection<'c>>> {
+        self.open_for_reading(key, kind.into())
+    }
+
+    fn open_for_reading<'c>(
+        &'c mut self,
+        key: &'c [u8],
+        kind: Kind,
+    ) -> MaybeReady<'c, Box<Collection<'c>>> {
         let (db, sharing) = self.split_sharing();
-        let mut collection = Collection::new(db, key, kind.into());
-        let read = match sharing {
-            Sharing::Read(kept) => collection.read_again(kept).await,
-            _ => collection.read_head_latched().await,
+        let mut kept = None;
+        if let Sharing::Read(last) = sharing {
+            if let Some(copies) = last.try_take(&db, key, kind) {
+                return MaybeReady::ok(Collection::read_again(db, key, copies, last));
+            }
+            last.clear();
+            kept = Some(last);
+        }
+        let mut collection = Collection::new(db, key, kind);
+        let kept =
+            kept.and_then(|it| Some((it, collection.store().stripes().version(collection.hash)?)));
+        let finish = move |mut collection: Box<Collection<'c>>, read: Result<()>| {
+            collection.db.looked_up(key, collection.exists);
+            read?;
+            if let Some((kept, version)) = kept.filter(|_| collection.exists) {
+                collection.keep_in(kept, version);
+            }
+            Ok(collection)
         };
-        collection.db.looked_up(key, collection.exists);
-        read?;
-        Ok(collection)
+        match collection.try_read_head_latched() {
+            Ok(false) => MaybeReady::later(move || async move {
+                let read = collection.read_head_latched().await;
+                finish(collection, read)
+            }),
+            read => MaybeReady::Ready(finish(collection, read.map(drop))),
+        }
     }
 
     /// Copies a string, or opens a collection of any kind for reading. `None` if the key is absent.
@@ -128,48 +162,49 @@ impl Db<'_> {
     ///
     /// # Errors
     /// `WRONG_TYPE`; the engine's errors.
-    pub(crate) async fn write_collection<'c>(
+    #[inline]
+    pub(crate) fn write_collection<'c>(
         &'c mut self,
         key: &'c [u8],
         kind: impl Into<Kind>,
-    ) -> Result<Collection<'c>> {
-        let (db, sharing) = self.split_sharing();
-        if let Sharing::Combined(combined) = sharing {
-            if combined.is_open() {
-                return Collection::join_combined(db, key, kind.into(), combined);
-            }
-            return Collection::begin_combined(db, key, kind.into(), combined).await;
-        }
-        let mut collection = Collection::new(db, key, kind.into());
-        collection.lock().await;
-        collection.read_head().await?;
-        collection.check_merge_rule()?;
-        collection.begin_description();
-        Ok(collection)
+    ) -> MaybeReady<'c, Box<Collection<'c>>> {
+        self.open_for_writing(key, kind.into(), Lookup::Uncounted)
     }
 
     /// Like [`write_collection`](Self::write_collection), but counts a hit or a miss.
-    pub(crate) async fn write_collection_counted<'c>(
+    #[inline]
+    pub(crate) fn write_collection_counted<'c>(
         &'c mut self,
         key: &'c [u8],
         kind: impl Into<Kind>,
-    ) -> Result<Collection<'c>> {
-        let (db, sharing) = self.split_sharing();
-        if let Sharing::Combined(combined) = sharing {
-            let mut collection = if combined.is_open() {
-                Collection::join_combined(db, key, kind.into(), combined)?
-            } else {
-                Collection::begin_combined(db, key, kind.into(), combined).await?
-            };
-            collection.db.looked_up(key, collection.exists);
-            return Ok(collection);
+    ) -> MaybeReady<'c, Box<Collection<'c>>> {
+        self.open_for_writing(key, kind.into(), Lookup::Counted)
+    }
+
+    fn open_for_writing<'c>(
+        &'c mut self,
+        key: &'c [u8],
+        kind: Kind,
+        lookup: Lookup,
+    ) -> MaybeReady<'c, Box<Collection<'c>>> {
+        let (mut db, sharing) = self.split_sharing();
+        let combined = match sharing {
+            Sharing::Combined(combined) => Some(combined),
+            Sharing::None | Sharing::Read(_) => None,
+        };
+        if combined.is_some() {
+            // Another command may commit these changes.
+            ferrokit_work::note_write();
         }
-        let mut collection = Collection::new(db, key, kind.into());
-        collection.lock().await;
-        let read = collection.read_head().await.and_then(|()| collection.check_merge_rule());
-        collection.begin_description();
-        collection.db.looked_up(key, collection.exists);
-        read.map(|()| collection)
+        match combined {
+            Some(combined) if combined.is_open() => {
+                if lookup == Lookup::Counted {
+                    db.looked_up(key, true);
+                }
+                MaybeReady::Ready(Collection::join_combined(db, key, kind, combined))
+            }
+            combined => Collection::new(db, key, kind).lock_and_read(combined, lookup),
+        }
     }
 
     /// Opens an empty collection without an expiry, whose commit replaces whatever the key holds.
@@ -180,7 +215,7 @@ impl Db<'_> {
         &'c mut self,
         key: &'c [u8],
         kind: impl Into<Kind>,
-    ) -> Result<Collection<'c>> {
+    ) -> Result<Box<Collection<'c>>> {
         let mut collection = Collection::new(self.at(self.keyspace), key, kind.into());
         collection.lock().await;
         collection.check_no_feed()?;
@@ -195,9 +230,42 @@ impl Db<'_> {
 
     /// Opens an empty collection for a key that is absent, without a lock. It must be
     /// [locked](Collection::lock_for_pages) before it has pages to write ahead or to commit.
-    pub(crate) fn begin_loading<'c>(&'c mut self, key: &'c [u8], kind: Kind) -> Collection<'c> {
+    pub(crate) fn begin_loading<'c>(
+        &'c mut self,
+        key: &'c [u8],
+        kind: Kind,
+    ) -> Box<Collection<'c>> {
         let mut collection = Collection::new(self.at(self.keyspace), key, kind);
         collection.clear_head();
         collection
+    }
+}
+
+impl<'c> Collection<'c> {
+    /// If the key exists, it opens `combined`.
+    #[inline(never)]
+    fn lock_and_read(
+        mut self: Box<Self>,
+        combined: Option<&'c mut CombinedWrite>,
+        lookup: Lookup,
+    ) -> MaybeReady<'c, Box<Self>> {
+        let finish = move |mut collection: Box<Self>, read: Result<()>| {
+            if lookup == Lookup::Counted {
+                collection.db.looked_up(collection.key, collection.exists);
+            }
+            read?;
+            collection.check_merge_rule()?;
+            collection.begin_description();
+            combined.into_iter().for_each(|combined| collection.begin_combined(combined));
+            Ok(collection)
+        };
+        match if self.try_lock() { self.try_read_head() } else { Ok(false) } {
+            Ok(false) => MaybeReady::later(move || async move {
+                self.lock().await;
+                let read = self.read_head().await;
+                finish(self, read)
+            }),
+            read => MaybeReady::Ready(finish(self, read.map(drop))),
+        }
     }
 }

@@ -1,14 +1,15 @@
 //! How a collection reads, allocates and frees its [pages](crate::layout::pages).
 
-use ferrokit_engine::{Entry, Error, ErrorKind, Parts, ReadOptions, Span};
-use ferrokit_primitives::compiled_once;
+use ferrokit_engine::{CommitTicket, Entry, Error, ErrorKind, KvRead, Parts, ReadOptions, Span};
 use ferrokit_protocol::refusal::{Refusal, Result};
 use smallvec::SmallVec;
 
 use super::Collection;
 use crate::concurrency::pace::note_bytes;
+use crate::concurrency::{MaybeReady, if_ready, or_fail};
+use crate::db::Db;
 use crate::db::ownership::new_collection_id;
-use crate::drafts::{Change, Place};
+use crate::drafts::{Change, Draft, Place};
 use crate::layout::header::Header;
 use crate::layout::keyspaces::PAGES;
 use crate::layout::pages::{PageKind, PageNumber};
@@ -34,40 +35,82 @@ pub(super) fn prefetch(store: &Store, header: &Header, numbers: &[PageNumber]) {
     store.engine().prefetch(PAGES, &keys);
 }
 
+#[inline]
+fn copy_page(draft: &mut Draft, number: PageNumber, bytes: &[u8]) -> Place {
+    note_bytes(bytes.len());
+    draft.set_page(number, bytes, Change::None)
+}
+
+impl<'s> Db<'s> {
+    /// Where the pages lie that no overlay has.
+    #[inline]
+    fn pages(&self) -> &'s dyn KvRead {
+        self.base.unwrap_or(&**self.store.engine())
+    }
+}
+
 impl Collection<'_> {
     /// Reads a page into the draft, unless it is there.
-    pub(crate) fn load(&mut self, number: PageNumber) -> impl Future<Output = Result<Place>> {
-        compiled_once(async move {
-            if let Some(index) = self.draft.index_of(number) {
-                return Ok(Place::Page(index));
-            }
-            if let Some(place) = self.draft.take_resident(number) {
-                return Ok(place);
-            }
-            if self.snapshot.is_some() {
-                return self.load_from_snapshot(number).await;
-            }
+    #[inline]
+    pub(crate) fn load(&mut self, number: PageNumber) -> MaybeReady<'_, Place> {
+        match or_fail!(self.try_load(number)) {
+            Some(place) => MaybeReady::ok(place),
+            None => self.fetch(number),
+        }
+    }
+
+    /// Like [`load`](Self::load), but `None` if that would have to wait. [`fetch`](Self::fetch) does.
+    #[inline]
+    pub(super) fn try_load(&mut self, number: PageNumber) -> Result<Option<Place>> {
+        match self.draft.index_of(number) {
+            Some(index) => Ok(Some(Place::Page(index))),
+            None => self.try_copy_page(number),
+        }
+    }
+
+    fn try_copy_page(&mut self, number: PageNumber) -> Result<Option<Place>> {
+        if let Some(place) = self.draft.copy_resident(number) {
+            return Ok(Some(place));
+        }
+        if self.snapshot.is_some() {
+            return Ok(None);
+        }
+        let key = number.key(self.draft.header.id);
+        let mut place = None;
+        let mut keep = |bytes: &[u8]| place = Some(copy_page(&mut self.draft, number, bytes));
+        if let Some(pending) = self.db.overlay.as_deref().and_then(|it| it.get(PAGES, &key)) {
+            pending.value.as_deref().into_iter().for_each(keep);
+            return place.map(Some).ok_or_else(|| self.damaged());
+        }
+        let mut visit = |entry: Entry<'_>| keep(entry.value);
+        let read = self.db.pages().get_with(PAGES, &key, &ReadOptions::APPLIED, &mut visit);
+        let Some(seen) = if_ready(read) else { return Ok(None) };
+        self.note_read(place, seen?.ticket).map(Some)
+    }
+
+    /// Waits for a page that [`try_load`](Self::try_load) has not got.
+    pub(super) fn fetch(&mut self, number: PageNumber) -> MaybeReady<'_, Place> {
+        if self.snapshot.is_some() {
+            return MaybeReady::Later(self.load_from_snapshot(number));
+        }
+        MaybeReady::later(move || async move {
+            self.db.store.note_cold_page(self.hash);
             let key = number.key(self.draft.header.id);
-            let draft = &mut *self.draft;
             let mut place = None;
-            let mut keep = |bytes: &[u8]| {
-                note_bytes(bytes.len());
-                place = Some(draft.set_page(number, bytes, Change::None));
-            };
-            match self.db.overlay.as_deref().and_then(|overlay| overlay.get(PAGES, &key)) {
-                Some(pending) => pending.value.as_deref().into_iter().for_each(keep),
-                None => {
-                    let mut visit = |entry: Entry<'_>| keep(entry.value);
-                    let source = self.db.base.unwrap_or(&**self.db.store.engine());
-                    let read = source.get_with(PAGES, &key, &ReadOptions::APPLIED, &mut visit);
-                    if !read.is_ready() {
-                        self.db.store.note_cold_page(self.hash);
-                    }
-                    self.db.tally.join(read.await?.ticket);
-                }
-            }
-            place.ok_or_else(|| self.damaged())
+            let mut visit =
+                |entry: Entry<'_>| place = Some(copy_page(&mut self.draft, number, entry.value));
+            let seen =
+                self.db.pages().get_with(PAGES, &key, &ReadOptions::APPLIED, &mut visit).await?;
+            self.note_read(place, seen.ticket)
         })
+    }
+
+    #[inline]
+    fn note_read(&mut self, place: Option<Place>, ticket: CommitTicket) -> Result<Place> {
+        self.db.tally.join(ticket);
+        let place = place.ok_or_else(|| self.damaged())?;
+        self.draft.offer_resident(place, ticket);
+        Ok(place)
     }
 
     /// Like [`load`](Self::load), but if a page is longer than `bytes_max`, returns so many bytes of
@@ -119,25 +162,34 @@ impl Collection<'_> {
     }
 
     /// Stores bytes in a node that is free or new, and returns its number.
-    pub(super) fn allocate(&mut self, bytes: &[u8]) -> impl Future<Output = Result<u32>> {
-        compiled_once(async move {
-            self.begin_paging().await?;
-            self.draft.allocations += 1;
-            let node = match self.draft.header.first_free.checked_sub(1) {
-                Some(node) => {
-                    let link = self.load(PageNumber(PageKind::Node, node)).await?;
-                    self.draft.header.first_free = self.node_in(self.draft.bytes(link))?;
-                    node
-                }
-                None => {
-                    let node = self.draft.header.nodes;
-                    self.draft.header.nodes = node.checked_add(1).ok_or(Self::TOO_LARGE)?;
-                    node
-                }
-            };
-            self.draft.set_page(PageNumber(PageKind::Node, node), bytes, Change::Replaced);
-            Ok(node)
-        })
+    pub(super) fn allocate<'a>(&'a mut self, bytes: &'a [u8]) -> MaybeReady<'a, u32> {
+        if self.draft.header.pages().is_none() {
+            return MaybeReady::later(move || async move {
+                self.begin_paging().await?;
+                self.allocate(bytes).await
+            });
+        }
+        let node = match self.draft.header.first_free.checked_sub(1) {
+            Some(node) => {
+                let number = PageNumber(PageKind::Node, node);
+                let Some(link) = or_fail!(self.try_load(number)) else {
+                    return MaybeReady::later(move || async move {
+                        self.fetch(number).await?;
+                        self.allocate(bytes).await
+                    });
+                };
+                self.draft.header.first_free = or_fail!(self.node_in(self.draft.bytes(link)));
+                node
+            }
+            None => {
+                let node = self.draft.header.nodes;
+                self.draft.header.nodes = or_fail!(node.checked_add(1).ok_or(Self::TOO_LARGE));
+                node
+            }
+        };
+        self.draft.allocations += 1;
+        self.draft.set_page(PageNumber(PageKind::Node, node), bytes, Change::Replaced);
+        MaybeReady::ok(node)
     }
 
     /// Shrinks a node to a link of the list of free nodes.

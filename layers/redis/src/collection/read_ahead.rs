@@ -49,6 +49,6 @@ impl Store {
                 return Ok(());
             }
         };
-        table.contains(&mut db.read_collection(key, kind).await?, element).await.map(drop)
+        table.contains(&mut *db.read_collection(key, kind).await?, element).await.map(drop)
     }
 }

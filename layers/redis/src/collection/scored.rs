@@ -13,7 +13,6 @@
 use std::cmp::Ordering;
 use std::ops::{ControlFlow, Range};
 
-use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::{Refusal, Result};
 use ferrokit_protocol::score::push_score;
 use smallvec::SmallVec;
@@ -22,9 +21,10 @@ use super::Collection;
 use super::deque::End;
 use super::table::Table;
 use super::tree::Tree;
-use crate::concurrency::Boxed;
+use crate::concurrency::{Boxed, MaybeReady};
+use crate::drafts::Place;
 use crate::layout::changes::{Arithmetic, Increment, Item};
-use crate::layout::element::Element;
+use crate::layout::element::{Element, elements};
 use crate::layout::header::Encoding;
 use crate::store::settings::EncodingLimit;
 
@@ -36,7 +36,9 @@ const HELD_MEMBERS_MAX: usize = 256;
 
 const NOT_A_NUMBER: Refusal = Refusal::text("ERR resulting score is not a number (NaN)");
 
-type Bytes = SmallVec<[u8; 64]>;
+const INLINE_BYTES: usize = 64;
+
+type Bytes = SmallVec<[u8; INLINE_BYTES]>;
 /// Receives members with their scores.
 pub type VisitScored<'a, T = ()> = dyn FnMut(&[u8], f64) -> T + Send + 'a;
 
@@ -48,23 +50,31 @@ pub(crate) fn is_large(set: &Collection<'_>) -> bool {
     set.encoding() == Encoding::Large
 }
 
-pub(crate) fn score_of(
-    set: &mut Collection<'_>,
-    member: &[u8],
-) -> impl Future<Output = Result<Option<f64>>> {
-    compiled_once(async move {
+pub(crate) fn score_of<'a>(
+    set: &'a mut Collection<'_>,
+    member: &'a [u8],
+) -> MaybeReady<'a, Option<f64>> {
+    if is_large(set) && !set.has_detached() {
+        return SCORES.get(set, member).map(|packed| packed.map(unpack));
+    }
+    let score_if_member = move |element: Element<'_>| {
+        let is_member =
+            |(other, _): &(&[u8], f64)| other.last() == member.last() && *other == member;
+        decode(element).filter(is_member).map(|(_, score)| score)
+    };
+    if !is_large(set) && set.draft.header.sections[ORDER.0].shape == 0 {
+        let mut all = elements(set.draft.bytes(Place::Section(ORDER.0)));
+        return MaybeReady::ok(all.find_map(|(_, element)| score_if_member(element)));
+    }
+    MaybeReady::later(move || async move {
         if is_large(set) {
             let Some(score) = SCORES.get(set, member).await?.map(unpack) else { return Ok(None) };
-            let is_member = !set.has_detached() || Box::pin(rank(set, member, score)).await?.1;
-            return Ok(is_member.then_some(score));
+            return Ok(rank(set, member, score).await?.1.then_some(score));
         }
         let mut found = None;
-        let mut compare = |element: Element<'_>| match decode(element) {
-            Some((other, score)) if other.last() == member.last() && other == member => {
-                found = Some(score);
-                ControlFlow::Break(())
-            }
-            _ => ControlFlow::Continue(()),
+        let mut compare = |element: Element<'_>| {
+            found = score_if_member(element);
+            if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
         ORDER.visit(set, 0..usize::MAX, End::Front, &mut compare).await?;
         Ok(found)
@@ -92,22 +102,21 @@ pub(crate) async fn count_up_to(set: &mut Collection<'_>, score: f64) -> Result<
 
 /// Visits the members with these ranks, beginning at one end. Returns `false` if the visitor has
 /// ended the visit.
-pub(crate) fn visit_while(
+#[inline]
+pub(crate) async fn visit_while(
     set: &mut Collection<'_>,
     ranks: Range<usize>,
     from: End,
-    visit: &mut VisitScored<'_, ControlFlow<()>>,
-) -> impl Future<Output = Result<bool>> {
-    compiled_once(async move {
-        let mut is_damaged = false;
-        let mut pass_on = |element: Element<'_>| {
-            let decoded = decode(element);
-            is_damaged = decoded.is_none();
-            decoded.map_or(ControlFlow::Break(()), |(member, score)| visit(member, score))
-        };
-        let is_complete = ORDER.visit(set, ranks, from, &mut pass_on).await?;
-        if is_damaged { Err(set.damaged()) } else { Ok(is_complete) }
-    })
+    mut visit: impl FnMut(&[u8], f64) -> ControlFlow<()> + Send,
+) -> Result<bool> {
+    let mut is_damaged = false;
+    let mut pass_on = |element: Element<'_>| {
+        let decoded = decode(element);
+        is_damaged = decoded.is_none();
+        decoded.map_or(ControlFlow::Break(()), |(member, score)| visit(member, score))
+    };
+    let is_complete = ORDER.visit(set, ranks, from, &mut pass_on).await?;
+    if is_damaged { Err(set.damaged()) } else { Ok(is_complete) }
 }
 
 /// Visits the members with these ranks, beginning at one end.
@@ -117,11 +126,11 @@ pub(crate) async fn visit_ranks(
     from: End,
     visit: &mut VisitScored<'_>,
 ) -> Result<()> {
-    let mut pass_on = |member: &[u8], score: f64| {
+    let pass_on = |member: &[u8], score: f64| {
         visit(member, score);
         ControlFlow::Continue(())
     };
-    visit_while(set, ranks, from, &mut pass_on).await.map(drop)
+    visit_while(set, ranks, from, pass_on).await.map(drop)
 }
 
 /// Returns the score at a rank, and how that member compares with `other`. It reads no more of a
@@ -419,10 +428,16 @@ pub(crate) fn ordered(score: f64) -> u64 {
     if score < 0.0 { !score.to_bits() } else { score.to_bits() | SIGN }
 }
 
+#[inline]
 pub(crate) fn key_of(member: &[u8], score: f64) -> Bytes {
-    let mut key = Bytes::from_slice(&ordered(score).to_be_bytes());
-    key.extend_from_slice(member);
-    key
+    let score = ordered(score).to_be_bytes();
+    let mut inline = [0; INLINE_BYTES];
+    let Some(behind_score) = inline.get_mut(score.len()..score.len() + member.len()) else {
+        return Bytes::from_vec([&score, member].concat());
+    };
+    behind_score.copy_from_slice(member);
+    inline[..score.len()].copy_from_slice(&score);
+    Bytes::from_buf_and_len(inline, score.len() + member.len())
 }
 
 #[inline]
@@ -435,7 +450,8 @@ fn decode(element: Element<'_>) -> Option<(&[u8], f64)> {
 
 /// Small integers, which are the most common scores, take two to four bytes.
 fn pack(score: f64) -> SmallVec<[u8; 8]> {
-    SmallVec::from_slice(&score.to_be_bytes()[..8 - score.to_bits().trailing_zeros() as usize / 8])
+    let len = 8 - score.to_bits().trailing_zeros() as usize / 8;
+    SmallVec::from_buf_and_len(score.to_be_bytes(), len)
 }
 
 fn unpack(packed: &[u8]) -> f64 {

@@ -139,6 +139,14 @@ impl Stripes {
         })
     }
 
+    /// Locks keys if [`claim`](Self::claim) would not have to wait.
+    #[inline]
+    pub(crate) fn claim_at_once(&self, keys: Claimed) -> Option<Claim<'_>> {
+        let mut claim =
+            Claim { all: self, id: UNANNOUNCED, keys, is_held: false, is_wanting: false };
+        matches!(claim.try_take(Patience::GivesWay), Ok(true)).then_some(claim)
+    }
+
     /// Locks keys if no other claim holds one of them.
     pub(crate) async fn try_claim(&self, keys: Claimed) -> Option<Claim<'_>> {
         let mut claim =

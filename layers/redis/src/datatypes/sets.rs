@@ -68,7 +68,7 @@ impl Db<'_> {
 
     /// SCARD.
     pub async fn set_len(&mut self, key: &[u8]) -> Result<usize> {
-        Ok(MEMBERS.len(&self.read_collection(key, Type::Set).await?))
+        Ok(MEMBERS.len(&*self.read_collection(key, Type::Set).await?))
     }
 
     /// SSCAN and SMEMBERS, as [`hash_scan`](Self::hash_scan).
@@ -309,7 +309,7 @@ pub(crate) async fn add_all(set: &mut Collection<'_>, members: &[&[u8]]) -> Resu
             set.describe_unchanged("sadd", member, &[]);
         }
     }
-    // A member that was there has been written again.
+    // A member that was there may have changed the encoding.
     set.describe_nothing();
     Ok(MEMBERS.len(set) - before)
 }

@@ -11,9 +11,11 @@
 //!
 //! A key that is too long for the engine is absent, and cannot be written.
 
+mod combined_puts;
 mod conditional;
 pub(crate) mod described;
 pub(crate) mod field_timers;
+mod in_place;
 mod inside;
 mod intent;
 mod listing;
@@ -33,6 +35,7 @@ mod write;
 use ferrokit_engine::{Durability, KeyspaceId, KvRead, UnixMillis, WriteOptions};
 use ferrokit_protocol::refusal::{Refusal, Result};
 
+pub use self::combined_puts::{COMBINED_BYTES_MAX, COMBINED_PUTS_MAX};
 pub(crate) use self::intent::{Counting, Intent};
 pub use self::listing::Listing;
 pub(crate) use self::paged::PART_BYTES_MAX;
@@ -84,6 +87,7 @@ impl<'s> Db<'s> {
 
     /// This view, for one command that changes one collection and does nothing else. If the key
     /// exists, the command takes part in `combined`, which must [accept](CombinedWrite::accepts) it.
+    /// A command that only puts strings takes part by [`put_combined`](Self::put_combined).
     #[inline]
     #[must_use]
     pub fn combining(self, combined: &'s mut CombinedWrite) -> Self {

@@ -8,6 +8,7 @@ use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
 use super::Db;
+use crate::concurrency::if_ready;
 use crate::concurrency::key_name::KeyHash;
 use crate::concurrency::pace::{give_way, note_work};
 use crate::layout::header::Header;
@@ -189,6 +190,25 @@ impl Db<'_> {
             }
             Box::pin(store.swaps_done()).await;
         }
+    }
+
+    /// Like [`peek_entry`](Self::peek_entry), but `None` if that would have to wait. What the visitor
+    /// has got then does not count.
+    #[inline]
+    pub(crate) fn try_peek_entry<'a>(
+        &mut self,
+        key: &'a [u8],
+        visit: &'a mut (dyn FnMut(Entry<'_>) + Send + 'a),
+    ) -> Result<Option<bool>> {
+        if self.reads_through_overlay(key) || self.store.is_too_long(key) {
+            return Ok(None);
+        }
+        let start = self.store.swap_seqlock().begin_read();
+        let read = self.store.engine().get_with(self.place(), key, &ReadOptions::APPLIED, visit);
+        let Some(seen) = if_ready(read) else { return Ok(None) };
+        let seen = seen?;
+        self.tally.join(seen.ticket);
+        Ok(start.is_valid().then_some(seen.found > 0))
     }
 
     /// Reads spans of a key in its stored form, and returns whether the key exists. Counts neither

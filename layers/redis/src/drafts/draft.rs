@@ -8,11 +8,12 @@ use std::mem::take;
 use std::ops::{Deref, DerefMut, Range};
 use std::sync::Arc;
 
-use ferrokit_engine::{Edit, EditBatch, Splices};
+use ferrokit_engine::{CommitTicket, EditBatch};
 use ferrokit_work::{Purpose, Reservation};
 
 use super::Description;
-use super::resident::{self, ResidentPages};
+use super::buffer::{Buffer, Change, KEPT_PAGE_BYTES_MAX, Trace};
+use super::resident::Residency;
 use super::size::Size;
 use crate::concurrency::key_name::NameHasher;
 use crate::layout::header::Header;
@@ -29,12 +30,6 @@ const SMALL_COLLECTION_PAGES: usize = 256;
 /// A draft with more buffers, or with a larger head, is not used again.
 const KEPT_BUFFERS_MAX: usize = 320;
 const KEPT_HEAD_BYTES_MAX: usize = 64 << 10;
-/// The buffer of a longer page is not used again.
-const KEPT_PAGE_BYTES_MAX: usize = 8 << 10;
-/// Equal bytes between two changes are written along, up to what another splice would cost.
-const GAP_BYTES_MAX: usize = 3;
-/// A shorter range is logged whole if its length changes.
-const COMPARED_BYTES_MIN: usize = 128;
 /// The reservation is renewed after so many copied bytes, or after a 32nd of it.
 const UNRESERVED_BYTES: usize = 256 << 10;
 /// A changed page is also in the commit's batch, and in the engine's log.
@@ -44,117 +39,6 @@ pub(crate) const UNCOPIED_BYTES_MIN: usize = 64 << 10;
 
 thread_local! {
     static SPARE: Cell<Option<Box<Draft>>> = const { Cell::new(None) };
-}
-
-/// How a buffer differs from what is stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Change {
-    #[default]
-    None,
-    Edited,
-    Replaced,
-    Removed,
-}
-
-/// The copy of a stored value.
-#[derive(Debug, Default)]
-pub(crate) struct Buffer {
-    pub(crate) bytes: Vec<u8>,
-    pub(crate) change: Change,
-    edit: Edit,
-}
-
-impl Buffer {
-    pub(crate) fn reset(&mut self, bytes: &[u8], change: Change) {
-        self.bytes.clear();
-        self.bytes.extend_from_slice(bytes);
-        self.edit.clear();
-        self.change = change;
-    }
-
-    /// The edit that leads from the stored value to the bytes, if it is shorter than they are.
-    pub(crate) fn splices(&self) -> Option<Splices<'_>> {
-        let splices = self.edit.splices();
-        let is_edit = matches!(self.change, Change::None | Change::Edited);
-        (is_edit && splices.as_bytes().len() < self.bytes.len()).then_some(splices)
-    }
-
-    /// Replaces a range. Only the bytes that differ enter the edit, if the length stays or a long
-    /// range grows or shrinks in one place.
-    pub(crate) fn splice(&mut self, range: Range<usize>, inserted: &[u8]) {
-        if range.len() == inserted.len() {
-            return self.overwrite(range.start, inserted);
-        }
-        let shorter = range.len().min(inserted.len());
-        if shorter < COMPARED_BYTES_MIN || self.change == Change::Replaced {
-            return self.resize(range, inserted);
-        }
-        let kept = common_suffix_len(&self.bytes[range.clone()], inserted);
-        let (front, gained) = inserted[..inserted.len() - kept].split_at(shorter - kept);
-        self.overwrite(range.start, front);
-        self.resize(range.start + front.len()..range.end - kept, gained);
-    }
-
-    fn resize(&mut self, range: Range<usize>, inserted: &[u8]) {
-        self.record(range.clone(), inserted);
-        let len = self.bytes.len();
-        let end = range.start + inserted.len();
-        let new_len = len - range.len() + inserted.len();
-        if new_len > self.bytes.capacity() && new_len <= KEPT_PAGE_BYTES_MAX {
-            // Doubling any other capacity could make the buffer too long to be used again.
-            self.bytes.reserve_exact(new_len.next_power_of_two() - len);
-        }
-        if range.start == len {
-            return self.bytes.extend_from_slice(inserted);
-        }
-        if new_len > len {
-            // Any bytes make room.
-            self.bytes.extend_from_slice(&inserted[range.len()..]);
-        }
-        self.bytes.copy_within(range.end..len, end);
-        self.bytes[range.start..end].copy_from_slice(inserted);
-        self.bytes.truncate(new_len);
-    }
-
-    fn overwrite(&mut self, offset: usize, new: &[u8]) {
-        let mut end = 0;
-        while self.change != Change::Replaced {
-            let old = &self.bytes[offset..][..new.len()];
-            let differs = |index: &usize| old[*index] != new[*index];
-            let Some(equal) = first_difference(&old[end..], &new[end..]) else { break };
-            let start = end + equal;
-            end = start + 1;
-            while let Some(last) = (end..new.len().min(end + GAP_BYTES_MAX + 1)).rfind(differs) {
-                end = last + 1;
-            }
-            self.record(offset + start..offset + end, &new[start..end]);
-        }
-        self.bytes[offset..][..new.len()].copy_from_slice(new);
-    }
-
-    fn record(&mut self, range: Range<usize>, inserted: &[u8]) {
-        if self.change != Change::Replaced {
-            self.edit.splice(range.start, range.len(), inserted);
-            let is_short = self.edit.splices().as_bytes().len() < self.bytes.len() + inserted.len();
-            self.change = if is_short { Change::Edited } else { Change::Replaced };
-        }
-    }
-}
-
-/// Returns the number of equal bytes at the ends of two slices.
-fn common_suffix_len(old: &[u8], new: &[u8]) -> usize {
-    let words = old.as_rchunks::<8>().1.iter().rev().zip(new.as_rchunks::<8>().1.iter().rev());
-    let equal = 8 * words.take_while(|(old, new)| old == new).count();
-    let bytes = old.iter().rev().zip(new.iter().rev()).skip(equal);
-    equal + bytes.take_while(|(old, new)| old == new).count()
-}
-
-/// Returns the index of the first byte in which two slices of one length differ.
-#[inline]
-fn first_difference(old: &[u8], new: &[u8]) -> Option<usize> {
-    let words = old.as_chunks::<8>().0.iter().zip(new.as_chunks::<8>().0);
-    let equal = 8 * words.take_while(|(old, new)| old == new).count();
-    (equal..old.len()).find(|index| old[*index] != new[*index])
 }
 
 /// Where a draft has the elements of a node or a bucket.
@@ -186,7 +70,7 @@ pub(crate) struct Draft {
     pub(crate) buffers: Vec<Buffer>,
     /// The most buffers that were in use.
     used_buffers: usize,
-    /// The indexes of the pages beyond [`SEARCHED_PAGES`].
+    /// The indexes of the pages, if there are more than [`SEARCHED_PAGES`].
     indexes: HashMap<PageNumber, usize, BuildHasherDefault<NameHasher>>,
     pub(crate) events: Vec<(Event, Subkeys)>,
     pub(crate) description: Description,
@@ -200,10 +84,11 @@ pub(crate) struct Draft {
     memory: Reservation,
     /// The value of `copied_bytes` when `memory` was renewed.
     reserved_at: usize,
-    /// The pages that earlier writes have left. The draft has none of them.
-    pub(crate) resident: Option<Box<ResidentPages>>,
-    /// A buffer for the commit.
+    /// The pages that earlier writes have left.
+    pub(crate) resident: Option<Residency>,
+    /// Buffers for the commit: its batch, and the edits that it writes behind.
     pub(crate) batch: EditBatch,
+    pub(crate) behind: EditBatch,
 }
 
 impl Draft {
@@ -293,6 +178,46 @@ impl Draft {
         }
     }
 
+    /// Like a splice of the same length, within the value of an element.
+    pub(crate) fn overwrite(&mut self, place: Place, start: usize, bytes: &[u8]) {
+        self.revision += 1;
+        match place {
+            Place::Section(index) => self.head.overwrite(self.start_of(index) + start, bytes),
+            Place::Page(index) => self.buffers[index].overwrite(start, bytes),
+        }
+    }
+
+    /// Returns the bytes of a place, and what earlier searches of them have left.
+    #[inline]
+    pub(crate) fn searched(&mut self, place: Place) -> (&[u8], &mut Vec<u16>, &mut Trace) {
+        match place {
+            Place::Section(index) => {
+                let start = self.start_of(index);
+                let head = &mut self.head;
+                if usize::from(head.trace.section) != index {
+                    head.forget_searches();
+                    head.trace.section = index as u8;
+                }
+                let bytes = &head.bytes[start..][..self.header.sections[index].len];
+                (bytes, &mut head.starts, &mut head.trace)
+            }
+            Place::Page(index) => {
+                let Buffer { bytes, starts, trace, .. } = &mut self.buffers[index];
+                (bytes, starts, trace)
+            }
+        }
+    }
+
+    /// Like [`overwrite`](Self::overwrite), for a few bytes that are known to differ.
+    #[inline]
+    pub(crate) fn write(&mut self, place: Place, start: usize, bytes: &[u8]) {
+        self.revision += 1;
+        match place {
+            Place::Section(index) => self.head.write(self.start_of(index) + start, bytes),
+            Place::Page(index) => self.buffers[index].write(start, bytes),
+        }
+    }
+
     pub(crate) fn append(&mut self, place: Place, inserted: &[u8]) {
         let len = self.bytes(place).len();
         self.splice(place, len..len, inserted);
@@ -313,16 +238,15 @@ impl Draft {
 
     #[inline]
     pub(crate) fn index_of(&self, number: PageNumber) -> Option<usize> {
-        let index = self.numbers.iter().take(SEARCHED_PAGES).position(|it| *it == number);
-        index.or_else(|| self.indexes.get(&number).copied())
+        match self.numbers.len() {
+            ..=SEARCHED_PAGES => self.numbers.iter().position(|it| *it == number),
+            _ => self.indexes.get(&number).copied(),
+        }
     }
 
     /// Gives a page its bytes.
     pub(crate) fn set_page(&mut self, number: PageNumber, bytes: &[u8], change: Change) -> Place {
-        let index = self.index_of(number).unwrap_or_else(|| {
-            self.resident.iter_mut().for_each(|resident| drop(resident.take(number)));
-            self.add_page(number)
-        });
+        let index = self.index_of(number).unwrap_or_else(|| self.add_page(number));
         self.revision += u64::from(change != Change::None);
         self.copied_bytes += bytes.len();
         self.buffers[index].reset(bytes, change);
@@ -363,23 +287,43 @@ impl Draft {
     fn reserve(&mut self) {
         self.reserved_at = self.copied_bytes;
         let changed: usize = self.changed_pages().map(|(_, page)| page.bytes.len()).sum();
-        let bytes = self.held_bytes() + COPIES_OF_CHANGES * changed;
+        let directory = self.numbers.capacity() * size_of::<PageNumber>()
+            + self.indexes.capacity() * size_of::<(PageNumber, usize)>();
+        let bytes = self.held_bytes() + directory + COPIES_OF_CHANGES * changed;
         self.memory.shrink_to(bytes);
         _ = self.memory.cover(Purpose::Values, bytes);
     }
 
-    /// Moves a page into the draft, if it is resident.
+    /// The resident pages, unless the collection has got another id since it was opened.
     #[inline]
-    pub(crate) fn take_resident(&mut self, number: PageNumber) -> Option<Place> {
-        let resident = self.resident.as_mut().filter(|it| it.id == self.header.id)?;
-        let bytes = resident.take(number)?;
-        resident::load(&bytes);
-        let index = self.add_page(number);
-        self.copied_bytes += bytes.len();
-        let buffer = &mut self.buffers[index];
-        buffer.reset(&[], Change::None);
-        buffer.bytes = bytes;
+    pub(crate) fn residency(&self) -> Option<&Residency> {
+        self.resident.as_ref().filter(|it| it.id == self.header.id)
+    }
+
+    /// Copies a page that the draft does not have, if it is resident.
+    #[inline]
+    pub(crate) fn copy_resident(&mut self, number: PageNumber) -> Option<Place> {
+        let resident = self.resident.as_ref().filter(|it| it.id == self.header.id)?;
+        let index = self.numbers.len();
+        if index == self.buffers.len() {
+            self.buffers.push(Buffer::default());
+        }
+        self.used_buffers = self.used_buffers.max(index + 1);
+        if !resident.copy_page(number, &mut self.buffers[index]) {
+            return None;
+        }
+        self.add_page(number);
+        self.copied_bytes += self.buffers[index].bytes.len();
+        self.reserve_if_grown();
         Some(Place::Page(index))
+    }
+
+    /// Leaves a page that was just read from the engine to later writes.
+    #[inline]
+    pub(crate) fn offer_resident(&self, place: Place, ticket: CommitTicket) {
+        if let (Some(resident), Place::Page(index)) = (self.residency(), place) {
+            resident.offer(self.numbers[index], &self.buffers[index], ticket);
+        }
     }
 
     /// Returns the index of a buffer for a page that the draft does not have.
@@ -388,8 +332,10 @@ impl Draft {
         let index = self.numbers.len();
         self.numbers.push(number);
         self.used_buffers = self.used_buffers.max(self.numbers.len());
-        if index >= SEARCHED_PAGES {
-            self.indexes.insert(number, index);
+        match index {
+            ..SEARCHED_PAGES => {}
+            SEARCHED_PAGES => self.indexes.extend(self.numbers.iter().copied().zip(0..)),
+            _ => _ = self.indexes.insert(number, index),
         }
         if index == self.buffers.len() {
             self.buffers.push(Buffer::default());
@@ -397,44 +343,24 @@ impl Draft {
         index
     }
 
-    /// Moves the pages that are as stored to the resident ones, and returns those. `is_written` says
-    /// whether the engine has the changes. The draft is left without pages.
-    pub(crate) fn leave_resident(&mut self, is_written: bool) -> Option<Box<ResidentPages>> {
-        let mut resident = self.resident.take().filter(|it| it.id == self.header.id)?;
-        for (number, page) in self.numbers.drain(..).zip(&mut self.buffers) {
-            if page.change == Change::None || is_written && page.change != Change::Removed {
-                resident.offer(number, &mut page.bytes);
-            }
-        }
-        self.indexes.clear();
-        Some(resident)
-    }
-
     /// Drops pages that were only read, if there are many. Earlier [places](Place) become invalid.
     #[inline]
     pub(crate) fn trim(&mut self) {
         let Some(start) = self.numbers.len().checked_sub(READ_PAGES_MAX) else { return };
-        // Resident pages cost no copy, and must return to their budget.
-        if self.resident.is_none()
-            && self.numbers.len() <= SMALL_COLLECTION_PAGES
-            && self.is_of_small_collection()
-        {
+        if self.numbers.len() <= SMALL_COLLECTION_PAGES && self.is_of_small_collection() {
             return;
         }
         let is_changed = |index: &usize| self.buffers[*index].change != Change::None;
         if (start..self.numbers.len()).rfind(is_changed).is_none() {
             let kept = (0..start).rfind(is_changed).map_or(0, |last| last + 1);
-            for (number, page) in self.numbers.drain(kept..).zip(&mut self.buffers[kept..]) {
-                self.indexes.remove(&number);
-                if let Some(resident) = self.resident.as_mut().filter(|it| it.id == self.header.id)
-                {
-                    resident.offer(number, &mut page.bytes);
-                }
+            if kept <= SEARCHED_PAGES {
+                self.indexes.clear();
+            } else {
+                self.numbers[kept..].iter().for_each(|number| _ = self.indexes.remove(number));
             }
+            self.numbers.truncate(kept);
             // Spare buffers are in no reservation, and pages that were written ahead leave many.
             self.buffers.truncate(kept + KEPT_BUFFERS_MAX);
-            // A long command pauses, and others must not take the same part of the budget.
-            self.resident.iter_mut().for_each(|resident| resident.count());
         }
     }
 
@@ -453,8 +379,7 @@ impl Draft {
     /// The memory of the pages and their edits, with an allowance for each one's index.
     pub(crate) fn held_bytes(&self) -> usize {
         let pages = &self.buffers[..self.numbers.len()];
-        let bytes_of = |page: &Buffer| page.bytes.capacity() + page.edit.capacity();
-        pages.iter().map(|page| bytes_of(page) + 2 * size_of::<Buffer>()).sum()
+        pages.iter().map(|page| page.capacity() + 2 * size_of::<Buffer>()).sum()
     }
 
     /// Drops all pages with their changes. Earlier [places](Place) become invalid.
@@ -507,10 +432,7 @@ impl Draft {
     #[inline]
     pub(crate) fn end_lending(&mut self, pages: Vec<LentPage>, is_written: bool) {
         if is_written && !pages.is_empty() {
-            // The draft has none of the resident pages, so they stay valid.
-            let resident = self.resident.take();
             self.drop_pages();
-            self.resident = resident;
             return;
         }
         for LentPage { number, bytes } in pages {

@@ -6,6 +6,7 @@ use ferrokit_engine::{CommitTicket, Durability, UnixMillis};
 use ferrokit_protocol::refusal::Refusal;
 
 use super::draft::Draft;
+use super::puts::CombinedPuts;
 use crate::concurrency::claims::OwnedClaim;
 use crate::concurrency::key_name::KeyName;
 use crate::layout::header::Header;
@@ -31,12 +32,13 @@ impl Sharing<'_> {
     }
 }
 
-/// The changes that several commands make to one collection. Dropping it discards them.
+/// The changes that several commands make to one collection, or their puts of strings. Dropping it discards them.
 #[derive(Default)]
 pub struct CombinedWrite {
     pub(crate) open: Option<OpenWrite>,
     /// Absent while a command has the collection.
     pub(crate) draft: Option<Box<Draft>>,
+    pub(crate) puts: CombinedPuts,
     ending: Option<Ending>,
 }
 
@@ -44,7 +46,7 @@ impl CombinedWrite {
     /// Whether commands have taken part, and the write has not ended.
     #[inline]
     pub fn is_open(&self) -> bool {
-        self.open.is_some()
+        self.open.is_some() || self.puts.keyspace().is_some()
     }
 
     /// Returns the ending, if a command has brought it about. The write can then be used again.
@@ -55,6 +57,7 @@ impl CombinedWrite {
 
     pub(crate) fn end(&mut self, ending: Ending) {
         self.open = None;
+        self.puts.clear();
         self.ending = Some(ending);
     }
 }

@@ -260,7 +260,7 @@ async fn old_value(db: &mut Db<'_>, key: &[u8], feeds: usize) -> Result<Vec<u8>>
 }
 
 /// Returns whether the items show the collection.
-async fn push_old_elements(collection: Collection<'_>, out: &mut Vec<u8>) -> Result<bool> {
+async fn push_old_elements(collection: Box<Collection<'_>>, out: &mut Vec<u8>) -> Result<bool> {
     let bytes_max = collection.piece_bytes_max();
     let mut count = 0;
     let push = |name: &[u8], value: &[u8]| {
@@ -273,7 +273,7 @@ async fn push_old_elements(collection: Collection<'_>, out: &mut Vec<u8>) -> Res
 
 /// Returns whether the type has names and values for its elements.
 pub(super) async fn visit_elements(
-    mut collection: Collection<'_>,
+    mut collection: Box<Collection<'_>>,
     mut push: impl FnMut(&[u8], &[u8]) + Send,
 ) -> Result<bool> {
     match collection.kind() {

@@ -151,7 +151,7 @@ impl Store {
         let mut open_bytes = 0;
         let mut closed_bytes = 0;
         for key in feed.streams() {
-            let size = StreamSize::of(&db.read_collection(key, Type::Stream).await?)?;
+            let size = StreamSize::of(&*db.read_collection(key, Type::Stream).await?)?;
             if size.is_shrinking {
                 // Nothing tells when its pages are free.
                 self.review_feed(open);

@@ -34,6 +34,7 @@ impl<'a> Element<'a> {
         lengths_len + self.key.len() + self.value.len()
     }
 
+    #[inline]
     pub(crate) fn encode(self) -> Encoded {
         let value_word = self.value.len() * 2 + usize::from(self.is_outside);
         let lengths_len = 2 + usize::from(value_word >= 0x80);
@@ -171,8 +172,21 @@ pub(crate) fn start_of_element(mut bytes: &[u8]) -> Option<Element<'_>> {
 }
 
 /// Returns the length of the first `count` elements.
-pub(crate) fn len_of_first(count: usize, bytes: &[u8]) -> usize {
-    elements(bytes).take(count).last().map_or(0, |(range, _)| range.end)
+#[inline]
+pub(crate) fn len_of_first(mut count: usize, bytes: &[u8]) -> usize {
+    let mut len = 0;
+    while count > 0 {
+        let end = match bytes.get(len..len + 2) {
+            Some(&[key_len, value_word]) if key_len | value_word < 0x80 => {
+                Some(len + 2 + usize::from(key_len) + usize::from(value_word / 2))
+            }
+            _ => element_at(bytes, len).map(|(range, _)| range.end),
+        };
+        let Some(end) = end.filter(|end| *end <= bytes.len()) else { break };
+        len = end;
+        count -= 1;
+    }
+    len
 }
 
 /// Appends a number as unsigned LEB128.

@@ -70,6 +70,17 @@ impl PageNumber {
         let key = u128::from(id) << 64 | u128::from(number << (64 - 8 * len));
         SmallVec::from_buf_and_len(key.to_be_bytes(), 8 + len)
     }
+
+    /// The inverse of [`key`](Self::key).
+    #[inline]
+    pub(crate) fn of_key(key: &[u8]) -> Option<(CollectionId, Self)> {
+        let (id, digits) = key.split_first_chunk().filter(|(_, digits)| digits.len() <= 5)?;
+        let number = digits.iter().fold(0, |number, digit| number << 8 | u64::from(*digit));
+        let kind = if number % 2 == 0 { PageKind::Node } else { PageKind::Bucket };
+        let id = u64::from_be_bytes(*id);
+        let page = Self(kind, u32::try_from(number / 2).ok()?);
+        (page.key(id).len() == key.len()).then_some((id, page))
+    }
 }
 
 impl Hash for PageNumber {
@@ -106,4 +117,21 @@ pub(crate) fn first_page_key(id: CollectionId) -> PageKey {
 pub(crate) fn id_of(keyspace: KeyspaceId, key: &[u8]) -> Option<CollectionId> {
     let id = key.first_chunk().filter(|_| keyspace == PAGES || keyspace == OWNERS)?;
     Some(u64::from_be_bytes(*id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_leads_back_to_its_page_and_other_keys_to_none() {
+        for number in [0, 1, 127, 128, 40_000, u32::MAX] {
+            for page in [PageKind::Node, PageKind::Bucket].map(|kind| PageNumber(kind, number)) {
+                assert_eq!(PageNumber::of_key(&page.key(7)), Some((7, page)));
+            }
+        }
+        for key in [&b"short"[..], b"12345678\0\x02", b"12345678123456"] {
+            assert_eq!(PageNumber::of_key(key), None);
+        }
+    }
 }

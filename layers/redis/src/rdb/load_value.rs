@@ -286,7 +286,7 @@ impl<'a> ValueLoader<'a> {
     /// Adds a small collection to the batch, and writes any other.
     async fn commit(
         &mut self,
-        mut collection: Collection<'_>,
+        mut collection: Box<Collection<'_>>,
         target: Target<'_>,
     ) -> Result<(), Refusal> {
         if !has_field_expiries(&collection)

@@ -49,7 +49,7 @@ pub(super) fn begin_key(
 pub(super) async fn write_collection(
     output: &mut FileOutput<'_>,
     key: &[u8],
-    mut collection: Collection<'_>,
+    mut collection: Box<Collection<'_>>,
     options: &SaveOptions,
 ) -> Result<Option<SkipReason>> {
     let expire_at = collection.expire_at;
@@ -166,7 +166,7 @@ async fn write_hash(
 async fn write_module_value(
     output: &mut FileOutput<'_>,
     key: &[u8],
-    value: Collection<'_>,
+    value: Box<Collection<'_>>,
     name: TypeName,
 ) -> Result<Option<SkipReason>> {
     let expire_at = value.expire_at;

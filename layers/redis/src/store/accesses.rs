@@ -84,7 +84,7 @@ impl Store {
     /// Updates the time of accesses, and drops idle resident pages. Call it at least once a second.
     /// Eviction cannot tell the accesses between two calls apart.
     pub fn tick(&self) {
-        self.residence().drop_idle();
+        self.drop_idle_pages();
         if let Some(accesses) = &self.accesses.table {
             accesses.tick(self.env().clock.monotonic().saturating_sub(self.accesses.opened_at));
         }

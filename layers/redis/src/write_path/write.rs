@@ -1,8 +1,9 @@
 //! [`Write`]: one atomic write, its options, and the one function that gives it to the engine.
 
 use ferrokit_engine::{
-    Checkpoint, CommitTicket, Delta, Durability, EditBatch, EditValue, Entry, Error, KeyspaceId,
-    Op, Span, UnixMillis, Update, WriteBatch, WriteOptions, Written,
+    Checkpoint, CommitTicket, Delta, Durability, EditBatch, EditBatches, EditValue, Entry, Error,
+    KeyspaceId, Op, Span, UnixMillis, Update, UpdateAt, UpdatedInPlace, WriteBatch, WriteOptions,
+    Written,
 };
 
 use crate::store::Store;
@@ -94,6 +95,41 @@ impl Store {
             Write::Clear(keyspace) => engine.clear_keyspace(keyspace, options),
             Write::Swap(a, b) => engine.swap_keyspaces(a, b, options),
         }
+    }
+
+    /// Like [`commit`](Self::commit), with further edits that the engine only logs; see
+    /// [`WriteBehind`](ferrokit_engine::WriteBehind). `None` if it has done nothing.
+    #[inline]
+    pub(crate) fn commit_behind<'a>(
+        &'a self,
+        batch: &'a EditBatch,
+        behind: &'a EditBatch,
+        options: &WriteOptions,
+        keep: &'a (dyn Fn() + Sync),
+    ) -> Op<'a, Option<Written>> {
+        ferrokit_work::note_write();
+        // The engine of a replica's commands refuses all writes.
+        match self.engine().as_edit_batches().and_then(EditBatches::as_write_behind) {
+            Some(engine) => engine.write_behind(batch, behind, options, keep),
+            None => Op::ok(None),
+        }
+    }
+
+    /// See [`EditBatches::update_in_place`]. The function must lock each key that it changes.
+    #[inline]
+    pub(crate) fn commit_in_place(
+        &self,
+        keyspace: KeyspaceId,
+        keys: &[&[u8]],
+        options: &WriteOptions,
+        change: &mut UpdateAt<'_>,
+    ) -> UpdatedInPlace {
+        let Some(engine) = self.engine().as_edit_batches() else { return UpdatedInPlace::NONE };
+        let updated = engine.update_in_place(keyspace, keys, options.durability, change);
+        if updated.count > 0 {
+            ferrokit_work::note_write();
+        }
+        updated
     }
 
     /// Gives the engine what a primary has written, or records of replication. A replica does not

@@ -33,6 +33,10 @@ impl Router for Clustering {
         Box::new(Routing::new(self))
     }
 
+    fn forwards_requests(&self, settings: &Settings) -> bool {
+        settings.cluster().forwarding.get()
+    }
+
     fn is_loading(&self) -> bool {
         self.gate.view().map.servers.is_empty()
     }

@@ -11,6 +11,7 @@ use ferrokit_server_core::commands::builtin::scan::ElementScan;
 use ferrokit_server_core::commands::context::Context;
 use ferrokit_server_core::commands::declaring::Commands;
 use ferrokit_server_core::commands::entry::Treatment;
+use ferrokit_server_core::commands::update_runs::{self, Updates};
 
 use crate::arguments;
 
@@ -118,6 +119,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("2.8.0");
     group
         .treated(Treatment::COMBINES)
+        .putting(|args| args.len().is_multiple_of(2).then_some(1))
         .command("hset", AtLeast(4), set)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::CHANGED))
@@ -159,9 +161,43 @@ enum Listed {
 }
 
 async fn set(cx: &mut Context<'_>) -> Outcome {
+    if cx.calls() > 1 {
+        return update_runs::run(cx, FieldSets::of(cx)).await;
+    }
     let added = set_fields(cx).await?;
     cx.reply.count(added);
     Ok(())
+}
+
+/// The fields and values of a run of HSET. Each request has equally many.
+struct FieldSets<'c> {
+    fields: Vec<(&'c [u8], &'c [u8])>,
+    per_request: usize,
+}
+
+impl<'c> FieldSets<'c> {
+    fn of(cx: &Context<'c>) -> Self {
+        let width = update_runs::width(cx);
+        let mut fields = Vec::with_capacity(cx.args.len() / 2);
+        for key in (1..cx.args.len()).step_by(width) {
+            let names = (key + 1..key + width).step_by(2);
+            fields.extend(names.map(|name| (cx.args.at(name), cx.args.at(name + 1))));
+        }
+        Self { fields, per_request: width / 2 }
+    }
+}
+
+impl Updates for FieldSets<'_> {
+    fn run_in_place(&self, cx: &mut Context<'_>, index: usize, keys: &[&[u8]]) -> usize {
+        let fields = &self.fields[index * self.per_request..];
+        cx.db.hash_set_in_place(keys, fields, |added| cx.reply.count(added))
+    }
+
+    async fn run_alone(&self, cx: &mut Context<'_>, index: usize, key: &[u8]) -> Outcome {
+        let fields = &self.fields[index * self.per_request..][..self.per_request];
+        cx.reply.count(cx.db.hash_set(key, fields).await?);
+        Ok(())
+    }
 }
 
 async fn set_and_confirm(cx: &mut Context<'_>) -> Outcome {

@@ -132,7 +132,10 @@ async fn add(cx: &mut Context<'_>, scores: Scores) -> Outcome {
         ("ch", &mut counts_changed),
         ("incr", &mut increments),
     ];
-    while let Some((_, is_set)) = options.iter_mut().find(|(word, _)| cx.args.is(first, word)) {
+    let is_score = |argument: &[u8]| argument.first().is_some_and(u8::is_ascii_digit);
+    while !cx.args.get(first).is_some_and(is_score)
+        && let Some((_, is_set)) = options.iter_mut().find(|(word, _)| cx.args.is(first, word))
+    {
         **is_set = true;
         first += 1;
     }

@@ -41,7 +41,7 @@ impl<'c> Context<'c> {
 
     /// How many requests the call answers.
     #[inline]
-    pub(super) fn calls(&self) -> usize {
+    pub fn calls(&self) -> usize {
         if let Origin::Run(calls) = self.origin { calls } else { 1 }
     }
 

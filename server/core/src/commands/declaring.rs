@@ -86,7 +86,7 @@ impl Group<'_> {
     }
 
     /// Says that requests of the next command can be written together.
-    pub(super) fn putting(&mut self, count_puts: CountPuts) -> &mut Self {
+    pub fn putting(&mut self, count_puts: CountPuts) -> &mut Self {
         self.count_puts = Some(count_puts);
         self
     }

@@ -6,12 +6,12 @@ use ferrokit_module::{Flags, Outcome};
 use ferrokit_protocol::{Command, Reply, shown};
 use ferrokit_redis::{ClientId, Refusal, Tally};
 
-use super::admission::{self, Rejection};
+use super::admission::{self, Admitted, Rejection};
 use super::blocked::Retry;
 use super::context::{Context, Origin, Request};
 use super::entry::{CommandEntry, Treatment};
 use super::registry::{Lookup, NotFound};
-use super::run::Run;
+use super::run::{Run, needs_single_commands};
 use super::scratch::Scratch;
 use super::seams::CROSS_SLOT;
 use super::services::Services;
@@ -74,6 +74,26 @@ impl<'c> Caller<'c> {
                 cx.session.forget_caching(entry);
             }
         }
+    }
+
+    /// Admits a request that [may join a streak](may_join_streak). [`execute`](Self::execute) has
+    /// the answer for one that is refused.
+    #[inline(always)]
+    pub(crate) fn admit(&self, entry: &CommandEntry, args: Command<'_>) -> Option<Admitted> {
+        let request = Request { entry, args, origin: Origin::Client };
+        admission::admit(self.services, self.session, request).ok()
+    }
+
+    /// The context in which such a request is invoked.
+    #[inline(always)]
+    pub(crate) fn into_client_context(
+        self,
+        entry: &'c CommandEntry,
+        args: Command<'c>,
+        sharing: Sharing<'c>,
+    ) -> Context<'c> {
+        self.session.client.set_last_command(entry.number);
+        self.into_context(Request { entry, args, origin: Origin::Client }, sharing)
     }
 
     /// Runs the requests of a run, which lie in `input`. Returns `false` if the handler has declined
@@ -173,6 +193,21 @@ impl<'c> Caller<'c> {
         let entry = self.services.registry.named_by(args).ok();
         reject(self.services, self.session, self.reply, entry, refusal.into());
     }
+}
+
+/// Whether [`Caller::execute`] would only admit a request and invoke it.
+#[inline]
+pub(crate) fn may_join_streak(
+    services: &Services,
+    session: &Session,
+    entry: &CommandEntry,
+    args: Command<'_>,
+) -> bool {
+    entry.only_uses_keys
+        && !needs_single_commands(services, session)
+        && session.rules.current.is_none()
+        && services.persistence.is_within_data_limit()
+        && !admission::is_undecided(services, session, Ok(entry), args)
 }
 
 /// Runs a command that has waited, or forwards it if its slot has moved meanwhile.

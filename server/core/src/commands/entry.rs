@@ -24,10 +24,12 @@ pub struct CommandEntry {
     pub scope: Option<Scope>,
     /// Present if the command runs a script or a function.
     pub script: Option<ScriptSource>,
-    /// Present if its handler also takes a [`Run`](super::run::Run) of requests that only put strings.
+    /// Present if its handler also takes a [`Run`](super::run::Run) of requests that each write their keys.
     pub(super) count_puts: Option<CountPuts>,
     /// Whether it may be ended before its commit. Others always run to their end.
     pub(super) is_stoppable: bool,
+    /// Whether it reads or writes keys, and leaves the session alone.
+    pub(super) only_uses_keys: bool,
     /// The module that a program has added it with.
     pub module: Option<&'static str>,
 }
@@ -45,8 +47,22 @@ impl CommandEntry {
             script: None,
             count_puts: None,
             is_stoppable: false,
+            only_uses_keys: false,
             module: None,
         }
+    }
+
+    /// Whether its handler also takes a [`Run`](super::run::Run) of several requests.
+    #[inline]
+    pub(crate) fn takes_runs(&self) -> bool {
+        self.treatment.contains(Treatment::RUNS_TOGETHER) || self.count_puts.is_some()
+    }
+
+    /// Whether it can take part in a [`CombinedWrite`](ferrokit_redis::CombinedWrite).
+    #[inline]
+    pub(crate) fn combines(&self) -> bool {
+        self.treatment.contains(Treatment::COMBINES)
+            || self.flags.contains(Flags::COMBINES | Flags::WRITE)
     }
 
     /// Whether the audit log shows it: it administers the server, or changes whole databases or the
@@ -122,11 +138,14 @@ bitflags! {
         const ON_EMPTY_SHARDS = 1 << 19;
         /// With that: it fails if one of those is away.
         const NEEDS_EMPTY_SHARDS = 1 << 20;
+        /// Where it can be part of a run it only puts strings. So the requests of several clients
+        /// can take part in one combined write.
+        const PUTS_STRINGS = 1 << 21;
     }
 }
 
-/// Returns the number of strings that a request puts. `None` if it does more than that.
-pub(super) type CountPuts = fn(Command<'_>) -> Option<usize>;
+/// Returns the number of keys that a request writes. `None` if it cannot be part of a run.
+pub type CountPuts = fn(Command<'_>) -> Option<usize>;
 
 /// What the first argument of a command that runs Lua is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

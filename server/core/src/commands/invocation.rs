@@ -24,7 +24,7 @@ use crate::access::audit::Event;
 use crate::clients::monitor;
 
 /// Runs the handler, and writes its reply or its refusal.
-pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
+pub(crate) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
     let entry = cx.entry;
     let mark = cx.reply.mark();
     if cx.session.modes.intersects(Modes::TRACKING | Modes::SLOT_METERING) {
@@ -154,6 +154,13 @@ pub(super) fn reject(
 /// Replaces what a handler has written since `mark` by its refusal.
 #[cold]
 fn fail(cx: &mut Context<'_>, mark: usize, refusal: Refusal) {
+    cx.reply.rewind(mark);
+    refuse(cx, refusal, cx.calls());
+}
+
+/// Answers so many requests of the call with a refusal.
+#[cold]
+pub(super) fn refuse(cx: &mut Context<'_>, refusal: Refusal, requests: usize) {
     cx.services.persistence.note_refusal(&refusal);
     // The write was admitted just before the server became a replica.
     let is_late = cx.services.store().is_replica()
@@ -165,8 +172,7 @@ fn fail(cx: &mut Context<'_>, mark: usize, refusal: Refusal) {
     if !cx.origin.is_script() {
         cx.session.note_failure(&text);
     }
-    cx.reply.rewind(mark);
-    for _ in 0..cx.calls() {
+    for _ in 0..requests {
         cx.reply.error(&text);
         cx.record(Effect::Failed(cx.entry.number, text.clone()));
     }

@@ -1,7 +1,7 @@
 //! The commands: how they are declared, admitted and run.
 //!
 //! A request comes from a client, from EXEC, from a script, from a wait that is over, or as part of
-//! a run of reads. Whatever its origin, it takes these steps:
+//! a run. Whatever its origin, it takes these steps:
 //!
 //! 1. The [`Registry`](registry::Registry) finds its command.
 //! 2. [`admission::admit`] decides whether it may run now. Only that function makes the proof that
@@ -13,6 +13,7 @@
 //! | `builtin` | the commands of the core, each declared beside its handler |
 //! | `registry`, `entry`, `declaring` | all commands by name; one of them; how a file declares its own |
 //! | `dispatch`, `run`, `sharing` | how the workers hand over requests |
+//! | [`update_runs`] | how the handler of a command such as INCR answers a run |
 //! | `context`, `services`, `scratch`, `replying` | what a handler gets, and how it writes maps |
 //! | `session`, `transacting`, `blocked` | what a client keeps between commands |
 //! | `supervision`, `many_arguments` | lists a long command, and ends it early; reserves for its arguments |
@@ -64,16 +65,20 @@ pub(crate) mod suspension;
 pub mod tenancy;
 mod tracked_reads;
 pub mod transacting;
+pub mod update_runs;
 mod upkeep;
 pub mod write_stops;
 
 pub use admission::{is_paused, is_undecided};
 pub(crate) use builtin::InfoFields;
 pub use dispatch::Caller;
-pub(crate) use dispatch::refuse_unread;
+pub(crate) use dispatch::{may_join_streak, refuse_unread};
+pub(crate) use entry::CommandEntry;
+pub(crate) use invocation::invoke;
 pub(crate) use registry::{Lookup, NotFound};
 pub(crate) use run::Run;
 pub use scratch::Scratch;
 pub use services::{Services, ServicesWith};
 pub use session::Session;
+pub(crate) use sharing::may_combine_puts;
 pub use sharing::{Sharing, may_combine, reads_collection, target_of};

@@ -115,7 +115,7 @@ impl Registry {
     }
 
     /// The command of a request.
-    #[inline]
+    #[inline(always)]
     pub fn find(&self, args: Command<'_>) -> Lookup<'_> {
         let entry = self.named_by(args)?;
         if entry.arity.admits(args.len()) { Ok(entry) } else { Err(NotFound::Arity(entry)) }
@@ -214,8 +214,10 @@ fn number(entries: &mut [CommandEntry]) -> Result<(), String> {
             }
             Some(_) => return Err(faulty("its container is not declared beside it")),
         }
-        entries[index].number = number;
-        entries[index].is_stoppable = entries[index].changes_only_in_its_commit();
+        let entry = &mut entries[index];
+        entry.number = number;
+        entry.is_stoppable = entry.changes_only_in_its_commit();
+        entry.only_uses_keys = entry.is_stoppable && entry.has_keys() && entry.script.is_none();
     }
     Ok(())
 }

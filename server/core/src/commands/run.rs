@@ -11,7 +11,7 @@ use ferrokit_redis::db::{PLAIN_BYTES_MAX, PLAIN_PUTS_MAX};
 
 use super::admission::{self, Admitted};
 use super::context::{Origin, Request};
-use super::entry::{CommandEntry, Treatment};
+use super::entry::CommandEntry;
 use super::services::Services;
 use super::session::Session;
 use super::{large_commands, metering};
@@ -61,7 +61,7 @@ impl Run {
         input: &[u8],
         bytes: Range<usize>,
     ) -> bool {
-        if !entry.treatment.contains(Treatment::RUNS_TOGETHER) && entry.count_puts.is_none() {
+        if !entry.takes_runs() {
             return false;
         }
         let args = request.command(input.get(bytes.start..).unwrap_or_default());
@@ -138,7 +138,7 @@ fn is_repeated(request: &Arguments, input: &[u8], bytes: &Range<usize>) -> bool 
 }
 
 /// Whether no single write needs an eviction, a read or a time of its own.
-fn may_put_together(services: &Services) -> bool {
+pub(super) fn may_put_together(services: &Services) -> bool {
     services.persistence.is_within_data_limit()
         && !services.store().tells_of_former_values()
         && !metering::is_exact_time_asked(services)

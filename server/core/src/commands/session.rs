@@ -266,6 +266,12 @@ impl Session {
         self.queue().is_some() && !entry.treatment.contains(Treatment::NOT_QUEUED)
     }
 
+    /// Whether the next request can run in the same batch.
+    #[inline]
+    pub(crate) fn may_go_on(&self) -> bool {
+        !self.is_closing && self.blocked.is_none() && !self.is_leaving_tenant()
+    }
+
     /// The bytes that the connection is yet to add to the last reply.
     #[inline]
     pub(crate) fn streamed_bytes(&self) -> usize {

@@ -2,12 +2,13 @@
 
 use ferrokit_module::{Categories, Flags};
 use ferrokit_protocol::Command;
+use ferrokit_redis::db::{COMBINED_BYTES_MAX, COMBINED_PUTS_MAX};
 use ferrokit_redis::read_ahead::Target;
 use ferrokit_redis::score::parse_score;
 use ferrokit_redis::{CombinedWrite, KeptRead};
 
 use super::entry::{CommandEntry, Treatment};
-use super::run::needs_single_commands;
+use super::run::{may_put_together, needs_single_commands};
 use super::services::Services;
 use super::session::Session;
 
@@ -27,12 +28,28 @@ pub enum Sharing<'s> {
 /// Whether a request may take part in a combined write of its first argument.
 #[inline]
 pub fn may_combine(services: &Services, session: &Session, entry: &CommandEntry) -> bool {
-    (entry.treatment.contains(Treatment::COMBINES)
-        || entry.flags.contains(Flags::COMBINES | Flags::WRITE))
+    entry.combines()
         && session.is_authenticated
         && !needs_single_commands(services, session)
         // An eviction could wait for the key that the write holds.
         && services.persistence.is_within_data_limit()
+}
+
+/// Whether a request may take part in a combined write of puts.
+#[inline]
+pub(crate) fn may_combine_puts(
+    services: &Services,
+    session: &Session,
+    entry: &CommandEntry,
+    args: Command<'_>,
+) -> bool {
+    let count_puts = entry.count_puts.filter(|_| entry.treatment.contains(Treatment::PUTS_STRINGS));
+    count_puts.and_then(|count| count(args)).is_some_and(|puts| puts <= COMBINED_PUTS_MAX)
+        && args.extent() <= COMBINED_BYTES_MAX
+        && session.is_authenticated
+        && !needs_single_commands(services, session)
+        && may_put_together(services)
+        && services.store().may_combine_put(session.keyspace, args.at(1))
 }
 
 /// Whether a request probably reads the collection that is its first argument.

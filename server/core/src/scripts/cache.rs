@@ -43,8 +43,8 @@ impl Script {
 #[derive(Default)]
 struct Table {
     scripts: HashMap<[u8; 40], Arc<Script>>,
-    /// The same scripts. SHA-1 would cost an EVAL ten times as much as this table's hash.
-    texts: HashMap<Arc<[u8]>, Arc<Script>>,
+    /// The same scripts. SHA-1 would cost an EVAL many times as much as this table's hash.
+    texts: foldhash::HashMap<Arc<[u8]>, Arc<Script>>,
 }
 
 /// The scripts by their digests.

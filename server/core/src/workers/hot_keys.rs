@@ -5,6 +5,8 @@
 //! So a busy key is locked, read and written once in a round, and two workers pass it between them
 //! once in a round.
 //!
+//! The puts of strings that come one to a connection share such a write too, whatever their keys.
+//!
 //! Readers pass on their copies of the pages, as a [`KeptRead`].
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -13,8 +15,10 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 
 use ferrokit_engine::KeyspaceId;
-use ferrokit_redis::{ClientId, CombinedWrite, Ending, KeptRead, Refusal, Store};
+use ferrokit_redis::{ClientId, CombinedWrite, Ending, KeptRead, Refusal};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::commands::Services;
 
 /// Keys that share a slot displace each other, and are then served as any other key.
 const SLOTS: usize = 16;
@@ -25,6 +29,7 @@ pub(crate) struct HotKeys {
     round: Rc<Cell<u64>>,
     writes: [WriteSlot; SLOTS],
     reads: [ReadSlot; SLOTS],
+    puts: WriteSlot,
 }
 
 /// The hash of a key, and the round in which a command has used it.
@@ -49,15 +54,13 @@ impl HotKeys {
     #[inline]
     pub(crate) fn note_write(&self, keyspace: KeyspaceId, key: &[u8]) -> Heat<'_> {
         let this = self.use_of(keyspace, key);
-        let slot = &self.writes[this.hash as usize % SLOTS];
-        if slot.is_busy.get() || slot.has_first.get() {
-            return if slot.last.get().hash == this.hash { Heat::Hot(slot) } else { Heat::Alone };
-        }
-        if slot.last.replace(this) == this {
-            return Heat::Hot(slot);
-        }
-        slot.has_first.set(true);
-        Heat::First { _running: FirstWrite(slot) }
+        self.writes[this.hash as usize % SLOTS].note(this)
+    }
+
+    /// Like [`note_write`](Self::note_write), for a put of strings. All count as one key.
+    #[inline]
+    pub(crate) fn note_put(&self) -> Heat<'_> {
+        self.puts.note(Use { hash: 1, round: self.round.get() })
     }
 
     /// Notes a read of a collection. Lends what the last one has kept, if the key is hot.
@@ -155,6 +158,18 @@ pub(crate) struct WriteSlot {
 }
 
 impl WriteSlot {
+    #[inline]
+    fn note(&self, this: Use) -> Heat<'_> {
+        if self.is_busy.get() || self.has_first.get() {
+            return if self.last.get().hash == this.hash { Heat::Hot(self) } else { Heat::Alone };
+        }
+        if self.last.replace(this) == this {
+            return Heat::Hot(self);
+        }
+        self.has_first.set(true);
+        Heat::First { _running: FirstWrite(self) }
+    }
+
     /// Lends the write for one command. Waits while another command has it.
     #[inline]
     pub(crate) async fn lend(&self) -> WriteLoan<'_> {
@@ -201,6 +216,11 @@ impl<'h> WriteLoan<'h> {
     #[inline]
     pub(crate) fn write(&mut self) -> &mut CombinedWrite {
         self.write.get_or_insert_default()
+    }
+
+    fn discard(mut self) {
+        self.write = None;
+        self.ending = Some(Ending::Discarded);
     }
 
     /// Ends the loan after a command. If that has taken part in the write, and its connection is
@@ -251,7 +271,13 @@ pub(crate) struct Participant<'h> {
     ending: Rc<OnceCell<Ending>>,
 }
 
-impl Participant<'_> {
+impl<'h> Participant<'h> {
+    /// Borrows the write for further commands, unless it has ended or another command has it.
+    #[inline]
+    pub(crate) fn try_borrow(&self) -> Option<WriteLoan<'h>> {
+        (!self.has_ended() && !self.slot.is_lent.get()).then(|| self.slot.lend_now())
+    }
+
     /// Whether the write lies in this slot, and goes on.
     #[inline]
     pub(crate) fn continues_in(&self, slot: &WriteSlot) -> bool {
@@ -264,15 +290,21 @@ impl Participant<'_> {
     }
 
     /// Returns the ending of the write. Commits it, unless another participant has done so.
-    pub(crate) async fn finish(self, store: &Store, client: ClientId) -> Ending {
+    ///
+    /// A pause may have begun since its commands were admitted. They must then be admitted again.
+    pub(crate) async fn finish(self, services: &Services, client: ClientId) -> Ending {
         loop {
             self.slot.wait_until(|| self.has_ended() || !self.slot.is_lent.get()).await;
             if let Some(ending) = self.ending.get() {
                 return ending.clone();
             }
             let mut loan = self.slot.lend_now();
+            if services.clients.pause.may_be_on() {
+                loan.discard();
+                continue;
+            }
             // Boxed, since it would make every connection larger.
-            loan.ending = Some(Box::pin(loan.write().commit(store, client)).await);
+            loan.ending = Some(Box::pin(loan.write().commit(services.store(), client)).await);
         }
     }
 }
@@ -281,9 +313,7 @@ impl Drop for Participant<'_> {
     /// If the task of the only participant has panicked, the key must not stay locked.
     fn drop(&mut self) {
         if !self.has_ended() && !self.slot.is_lent.get() {
-            let mut loan = self.slot.lend_now();
-            loan.write = None;
-            loan.ending = Some(Ending::Discarded);
+            self.slot.lend_now().discard();
         }
     }
 }

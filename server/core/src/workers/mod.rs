@@ -178,7 +178,9 @@ pub(crate) fn run(
         None
     });
     // The links that forward requests are tokio's, and would pass through the thread of the timers.
-    let may_have_reactor = files.is_some() && services.router.is_none();
+    let forwards =
+        services.router.as_ref().is_some_and(|it| it.forwards_requests(&services.settings));
+    let may_have_reactor = files.is_some() && !forwards;
     let reactor = may_have_reactor.then(Reactor::open).and_then(|opened| {
         opened.inspect_err(|error| tracing::debug!(%error, "a worker waits in epoll")).ok()
     });

@@ -309,4 +309,22 @@ impl EditBatches for Meter {
         let engine = self.count(batch.writes.len() + batch.edits().len());
         engine.as_edit_batches().unwrap().write_edits(batch, options)
     }
+
+    fn update_in_place(
+        &self,
+        keyspace: KeyspaceId,
+        keys: &[&[u8]],
+        durability: Durability,
+        change: &mut UpdateAt<'_>,
+    ) -> UpdatedInPlace {
+        let batches = self.count(0).as_edit_batches().unwrap();
+        let updated = batches.update_in_place(keyspace, keys, durability, change);
+        self.count(updated.count);
+        updated
+    }
+
+    /// The edits of each command must count for that command.
+    fn as_write_behind(&self) -> Option<&dyn WriteBehind> {
+        None
+    }
 }

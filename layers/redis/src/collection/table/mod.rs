@@ -12,7 +12,6 @@ mod outside;
 
 use std::ops::Range;
 
-use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
@@ -20,9 +19,11 @@ pub(crate) use self::buckets::page_of;
 pub(crate) use self::listing::LongValues;
 use self::outside::{Reference, resolve};
 use super::{Collection, pages};
+use crate::concurrency::{MaybeReady, or_fail};
 use crate::drafts::{Place, UNCOPIED_BYTES_MIN};
 use crate::layout::element::{Element, element_at, elements, find_key};
 use crate::layout::header::{Encoding, Section};
+use crate::layout::pages::PageNumber;
 
 /// A table of the [large](Encoding::Large) encoding leaves the head beyond these.
 const HEAD_BYTES_MAX: usize = 8 << 10;
@@ -42,13 +43,18 @@ impl Table {
         collection.draft.header.sections[self.0].count
     }
 
-    pub(crate) async fn get<'a>(
+    pub(crate) fn get<'a, 'k>(
         self,
         collection: &'a mut Collection<'_>,
-        key: &[u8],
-    ) -> Result<Option<&'a [u8]>> {
-        let (place, Some(range)) = self.find(collection, key).await? else { return Ok(None) };
-        Ok(Some(resolve(collection, place, range.start, &|_| true).await?.1.value))
+        key: &'k [u8],
+    ) -> MaybeReady<'k, Option<&'a [u8]>>
+    where
+        'a: 'k,
+    {
+        self.with_element(collection, key, |collection, place, found| {
+            let Some(range) = found else { return MaybeReady::ok(None) };
+            resolve(collection, place, range.start, &|_| true).map(|(_, it)| Some(it.value))
+        })
     }
 
     /// Returns where the value of a key lies, until the table is used again.
@@ -81,12 +87,12 @@ impl Table {
         ))
     }
 
-    pub(crate) async fn contains(
+    pub(crate) fn contains<'a>(
         self,
-        collection: &mut Collection<'_>,
-        key: &[u8],
-    ) -> Result<bool> {
-        Ok(self.find(collection, key).await?.1.is_some())
+        collection: &'a mut Collection<'_>,
+        key: &'a [u8],
+    ) -> MaybeReady<'a, bool> {
+        self.find(collection, key).map(|(_, found)| found.is_some())
     }
 
     /// Comes before the lookup of the key at `index` among `count`. Now and then it announces the
@@ -118,33 +124,51 @@ impl Table {
     }
 
     /// Stores a value, and returns whether the key is new.
-    pub(crate) fn put(
+    pub(crate) fn put<'a>(
+        self,
+        collection: &'a mut Collection<'_>,
+        key: &'a [u8],
+        value: &'a [u8],
+    ) -> MaybeReady<'a, bool> {
+        if outside::is_long(key, value) {
+            return MaybeReady::later(move || self.put_long(collection, key, value));
+        }
+        self.with_element(collection, key, move |collection, place, found| {
+            let is_new = found.is_none();
+            let element = Element::new(key, value);
+            let old =
+                found.as_ref().and_then(|it| element_at(collection.draft.bytes(place), it.start));
+            // The address of an empty slice is not mapped, and `memcmp` takes a slow path for that.
+            let is_value =
+                |old: &[u8]| if value.is_empty() { old.is_empty() } else { old == value };
+            if old.is_some_and(|(_, old)| !old.is_outside && is_value(old.value)) {
+                return MaybeReady::ok(false);
+            }
+            let range = or_fail!(vacate(collection, place, found));
+            let encoded = element.encode();
+            self.replace(collection, place, range, &encoded).map(move |()| is_new)
+        })
+    }
+
+    async fn put_long(
         self,
         collection: &mut Collection<'_>,
         key: &[u8],
         value: &[u8],
-    ) -> impl Future<Output = Result<bool>> {
-        compiled_once(async move {
-            if key.len() + value.len() >= UNCOPIED_BYTES_MIN && self.may_leave_head(collection) {
-                // On its way through the head, the element would be copied twice more.
-                self.balance(collection).await?;
-            }
-            let (place, found) = self.find(collection, key).await?;
-            let is_new = found.is_none();
-            let end = collection.draft.bytes(place).len();
-            let range = found.unwrap_or(end..end);
-            outside::free(collection, place, range.start)?;
-            let encoded = if outside::is_long(key, value) && matches!(place, Place::Page(_)) {
-                Box::pin(outside::store(collection, key, value)).await?
-            } else {
-                Element::new(key, value).encode()
-            };
-            self.splice(collection, place, range, &encoded);
-            if self.is_unbalanced(collection) {
-                self.balance(collection).await?;
-            }
-            Ok(is_new)
-        })
+    ) -> Result<bool> {
+        if key.len() + value.len() >= UNCOPIED_BYTES_MIN && self.may_leave_head(collection) {
+            // On its way through the head, the element would be copied twice more.
+            self.balance(collection).await?;
+        }
+        let (place, found) = self.find(collection, key).await?;
+        let is_new = found.is_none();
+        let range = vacate(collection, place, found)?;
+        let encoded = match place {
+            Place::Page(_) => outside::store(collection, key, value).await?,
+            Place::Section(_) => Element::new(key, value).encode(),
+        };
+        self.replace(collection, place, range, &encoded).await?;
+        Ok(is_new)
     }
 
     /// Inserts a new key without a value before the first key that `follows` it. The encoding must
@@ -163,46 +187,90 @@ impl Table {
     }
 
     /// Removes a key, and returns whether it existed.
-    pub(crate) fn remove(
+    pub(crate) fn remove<'a>(
         self,
-        collection: &mut Collection<'_>,
-        key: &[u8],
-    ) -> impl Future<Output = Result<bool>> {
-        compiled_once(async move {
-            let (place, Some(range)) = self.find(collection, key).await? else { return Ok(false) };
-            outside::free(collection, place, range.start)?;
-            self.splice(collection, place, range, &[]);
-            if self.is_unbalanced(collection) {
-                self.balance(collection).await?;
+        collection: &'a mut Collection<'_>,
+        key: &'a [u8],
+    ) -> MaybeReady<'a, bool> {
+        self.with_element(collection, key, move |collection, place, found| {
+            if found.is_none() {
+                return MaybeReady::ok(false);
             }
-            Ok(true)
+            let range = or_fail!(vacate(collection, place, found));
+            self.replace(collection, place, range, &[]).map(|()| true)
         })
     }
 
     /// Returns where a key belongs, and its element if it has one.
     #[inline]
-    fn find(
+    fn find<'a>(
+        self,
+        collection: &'a mut Collection<'_>,
+        key: &'a [u8],
+    ) -> MaybeReady<'a, (Place, Option<Range<usize>>)> {
+        self.with_element(collection, key, |_, place, found| MaybeReady::ok((place, found)))
+    }
+
+    /// Calls `then` with the place where a key belongs, and with its element if it has one.
+    #[inline(always)]
+    fn with_element<'a: 'k, 'k, 'c, T: Send + 'k>(
+        self,
+        collection: &'a mut Collection<'c>,
+        key: &'k [u8],
+        then: impl FnOnce(&'a mut Collection<'c>, Place, Option<Range<usize>>) -> MaybeReady<'k, T>
+        + Send
+        + 'k,
+    ) -> MaybeReady<'k, T> {
+        let place = or_fail!(self.try_load_bucket(collection, key));
+        if let Ok(place) = place
+            && key.len() <= outside::KEY_BYTES_MAX
+        {
+            let found = search(collection, place, key);
+            return then(collection, place, found);
+        }
+        MaybeReady::later(move || async move {
+            let place = match place {
+                Ok(place) => place,
+                Err(absent) => collection.fetch(absent).await?,
+            };
+            let mut found = search(collection, place, key);
+            if found.is_none() && key.len() > outside::KEY_BYTES_MAX {
+                let start = outside::find(collection, place, key).await?;
+                let element = start.and_then(|it| element_at(collection.draft.bytes(place), it));
+                found = element.map(|(range, _)| range);
+            }
+            then(collection, place, found).await
+        })
+    }
+
+    /// Returns the place where a key belongs, or else the page to wait for.
+    fn try_load_bucket(
         self,
         collection: &mut Collection<'_>,
         key: &[u8],
-    ) -> impl Future<Output = Result<(Place, Option<Range<usize>>)>> {
-        compiled_once(async move {
-            let place = match self.section(collection).shape {
-                0 => Place::Section(self.0),
-                buckets => {
-                    collection.draft.trim();
-                    collection.load(page_of(key, collection.draft.header.seed, buckets)).await?
-                }
-            };
-            let found = find_key(collection.draft.bytes(place), key, |it| !outside::has_key(it));
-            if found.is_none() && key.len() > outside::KEY_BYTES_MAX {
-                let start = Box::pin(outside::find(collection, place, key)).await?;
-                let found =
-                    start.and_then(|start| element_at(collection.draft.bytes(place), start));
-                return Ok((place, found.map(|(range, _)| range)));
-            }
-            Ok((place, found))
-        })
+    ) -> Result<Result<Place, PageNumber>> {
+        let buckets @ 1.. = self.section(collection).shape else {
+            return Ok(Ok(Place::Section(self.0)));
+        };
+        collection.draft.trim();
+        let page = page_of(key, collection.draft.header.seed, buckets);
+        Ok(collection.try_load(page)?.ok_or(page))
+    }
+
+    /// Like [`splice`](Self::splice), and then gives the table the buckets that suit its size.
+    #[inline]
+    fn replace<'a>(
+        self,
+        collection: &'a mut Collection<'_>,
+        place: Place,
+        range: Range<usize>,
+        encoded: &[u8],
+    ) -> MaybeReady<'a, ()> {
+        self.splice(collection, place, range, encoded);
+        if self.is_unbalanced(collection) {
+            return MaybeReady::Later(self.balance(collection));
+        }
+        MaybeReady::ok(())
     }
 
     /// Replaces at most one element by at most one.
@@ -234,4 +302,37 @@ impl Table {
             && collection.encoding() == Encoding::Large
             && collection.store().may_page()
     }
+}
+
+/// Returns the element of a key that is not outside. A command often seeks one key twice.
+fn search(collection: &mut Collection<'_>, place: Place, key: &[u8]) -> Option<Range<usize>> {
+    let (bytes, _, trace) = collection.draft.searched(place);
+    let is_inside = |element: Element<'_>| !outside::has_key(element);
+    if trace.found_at > 0
+        && let Some((range, last)) = element_at(bytes, trace.found_at as usize)
+        && last.key == key
+        && is_inside(last)
+    {
+        return Some(range);
+    }
+    let found = find_key(bytes, key, is_inside)?;
+    trace.found_at = u32::try_from(found.start).unwrap_or(0);
+    Some(found)
+}
+
+/// Frees the page of an element that is about to go. Returns the bytes that the next one replaces.
+#[inline]
+fn vacate(
+    collection: &mut Collection<'_>,
+    place: Place,
+    found: Option<Range<usize>>,
+) -> Result<Range<usize>> {
+    let Some(range) = found else {
+        let end = collection.draft.bytes(place).len();
+        return Ok(end..end);
+    };
+    if collection.draft.header.outside_bytes > 0 {
+        outside::free(collection, place, range.start)?;
+    }
+    Ok(range)
 }

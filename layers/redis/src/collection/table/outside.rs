@@ -11,12 +11,12 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use ferrokit_primitives::compiled_once;
 use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
 use super::buckets;
 use crate::collection::Collection;
+use crate::concurrency::{MaybeReady, or_fail};
 use crate::drafts::Place;
 use crate::layout::element::{Element, Encoded, element_at, elements};
 use crate::layout::pages::{PageKind, PageNumber};
@@ -163,22 +163,34 @@ pub(super) fn resolve<'a>(
     place: Place,
     start: usize,
     wants_value: &(dyn Fn(&[u8]) -> bool + Sync),
-) -> impl Future<Output = Result<(usize, Element<'a>)>> {
-    compiled_once(async move {
-        let found = element_at(collection.draft.bytes(place), start);
-        let (_, element) = found.ok_or_else(|| collection.damaged())?;
-        let reference = Reference::of(collection, element)?;
-        let page = match reference.filter(|it| it.key_len > 0 || wants_value(element.key)) {
-            Some(reference) => Some(collection.load(reference.page()).await?),
-            None => None,
-        };
-        let draft = &*collection.draft;
-        let (range, element) =
-            element_at(draft.bytes(place), start).ok_or_else(|| collection.damaged())?;
-        let Some(reference) = reference else { return Ok((range.end, element)) };
-        let page = page.map_or(&[][..], |page| draft.bytes(page));
-        let (key, value) =
-            page.split_at_checked(reference.key_len).ok_or_else(|| collection.damaged())?;
-        Ok((range.end, Element::new(if key.is_empty() { element.key } else { key }, value)))
+) -> MaybeReady<'a, (usize, Element<'a>)> {
+    let found = element_at(collection.draft.bytes(place), start);
+    let (_, element) = or_fail!(found.ok_or_else(|| collection.damaged()));
+    let reference = or_fail!(Reference::of(collection, element));
+    let Some(reference) = reference.filter(|it| it.key_len > 0 || wants_value(element.key)) else {
+        return MaybeReady::Ready(with_page(collection, place, start, None));
+    };
+    MaybeReady::later(move || async move {
+        let page = collection.load(reference.page()).await?;
+        with_page(collection, place, start, Some((page, reference.key_len)))
     })
+}
+
+/// Like [`resolve`]. `page` is the one of the element if that was read, with the length of its key.
+#[inline]
+fn with_page<'a>(
+    collection: &'a Collection<'_>,
+    place: Place,
+    start: usize,
+    page: Option<(Place, usize)>,
+) -> Result<(usize, Element<'a>)> {
+    let draft = &*collection.draft;
+    let found = element_at(draft.bytes(place), start);
+    let (range, element) = found.ok_or_else(|| collection.damaged())?;
+    if !element.is_outside {
+        return Ok((range.end, element));
+    }
+    let (page, key_len) = page.map_or((&[][..], 0), |(page, len)| (draft.bytes(page), len));
+    let (key, value) = page.split_at_checked(key_len).ok_or_else(|| collection.damaged())?;
+    Ok((range.end, Element::new(if key.is_empty() { element.key } else { key }, value)))
 }

@@ -13,6 +13,7 @@ use crate::collection::deque::{End, MIDDLE};
 use crate::concurrency::Boxed;
 use crate::drafts::{Change, Place, UNCOPIED_BYTES_MIN};
 use crate::layout::element::{Element, elements};
+use crate::layout::header::Encoding;
 use crate::layout::value::Type;
 
 /// The limits of a node, unless it has too few elements to be split. A command copies and searches
@@ -22,6 +23,8 @@ const LEAF_ELEMENTS_MAX: usize = 128;
 /// A sorted set is changed at random places. So each command finds its leaves in no cache, and pays
 /// for their length when it reads, searches and edits them.
 const SCATTERED_LEAF_BYTES_MAX: usize = 1024;
+/// A sorted set of the small encoding has no table, so most commands read all of it in any case.
+const SMALL_SORTED_SET_BYTES_MAX: usize = 4 << 10;
 /// The limits of a *packed* leaf, which one write fills at an end of a list or a stream. The engine
 /// spends as much on a page as on some kilobytes, so longer elements should share one too.
 const PACKED_LEAF_BYTES_MAX: usize = 8 << 10;
@@ -32,8 +35,16 @@ const PACKED_LEAF_ELEMENTS_MAX: usize = 16;
 pub(crate) struct Capacity(usize);
 
 impl Capacity {
-    /// Of an inner node, and of a leaf in the head.
+    /// Of an inner node, and of most leaves.
     pub(crate) const FULL: Self = Self(NODE_BYTES_MAX);
+
+    /// Of the leaf in the head.
+    #[inline]
+    pub(super) fn of_root(collection: &Collection<'_>) -> Self {
+        let is_small =
+            collection.kind == Type::SortedSet && collection.encoding() != Encoding::Large;
+        if is_small { Self(SMALL_SORTED_SET_BYTES_MAX) } else { Self::FULL }
+    }
 
     /// Of a node that is a page.
     #[inline]
@@ -94,43 +105,38 @@ impl Tree {
 
     /// Replaces bytes of a leaf that has no room for them. The counts are already changed. `end` is
     /// the end of the tree at which this happens, if any.
-    pub(super) fn overflow<'a>(
+    pub(super) async fn overflow(
         self,
-        collection: &'a mut Collection<'_>,
-        leaf: &'a mut Leaf,
+        collection: &mut Collection<'_>,
+        leaf: &mut Leaf,
         range: Range<usize>,
-        encoded: Cow<'a, [u8]>,
+        encoded: Cow<'_, [u8]>,
         end: Option<End>,
-    ) -> Boxed<'a, ()> {
-        Box::pin(async move {
-            let first_key = elements(&encoded).next().map_or(&[][..], |(_, first)| first.key);
-            let last = elements(collection.draft.bytes(leaf.place)).last();
-            let last_key = last.map_or(&[][..], |(_, last)| last.key);
-            // Only a list gets a new first leaf: the link of the old one has no key to be found by.
-            let end =
-                end.filter(|end| range.is_empty() && (*end == End::Back || last_key.is_empty()));
-            let least_key = separator(last_key, first_key);
-            if let Some(end) = end
-                && let Some(mut link) = leaf.path.pop()
-            {
-                // A tree that grows at an end leaves full leaves behind, and logs no element twice.
-                let child = Child {
-                    node: collection.allocate(&[]).await?,
-                    count: elements(&encoded).count(),
-                };
-                link.set_count(collection, link.child.count - child.count);
-                let at = if end == End::Front { link.range.start } else { link.range.end };
-                collection.draft.splice(link.parent, at..at, &child.encode(least_key));
-                collection.draft.move_into_page(child.page(), encoded);
-                return self.split_upwards(collection, leaf, link.parent, Level::Inner).await;
-            }
-            if encoded.len() >= UNCOPIED_BYTES_MIN && elements(&encoded).count() == 1 {
-                return self.split_around(collection, leaf, range, encoded).await;
-            }
-            let place = leaf.place;
-            collection.draft.splice(place, range, &encoded);
-            self.split_upwards(collection, leaf, place, Level::Leaf).await
-        })
+    ) -> Result<()> {
+        let first_key = elements(&encoded).next().map_or(&[][..], |(_, first)| first.key);
+        let last = elements(collection.draft.bytes(leaf.place)).last();
+        let last_key = last.map_or(&[][..], |(_, last)| last.key);
+        // Only a list gets a new first leaf: the link of the old one has no key to be found by.
+        let end = end.filter(|end| range.is_empty() && (*end == End::Back || last_key.is_empty()));
+        let least_key = separator(last_key, first_key);
+        if let Some(end) = end
+            && let Some(mut link) = leaf.path.pop()
+        {
+            // A tree that grows at an end leaves full leaves behind, and logs no element twice.
+            let child =
+                Child { node: collection.allocate(&[]).await?, count: elements(&encoded).count() };
+            link.set_count(collection, link.child.count - child.count);
+            let at = if end == End::Front { link.range.start } else { link.range.end };
+            collection.draft.splice(link.parent, at..at, &child.encode(least_key));
+            collection.draft.move_into_page(child.page(), encoded);
+            return self.split_upwards(collection, leaf, link.parent, Level::Inner).await;
+        }
+        if encoded.len() >= UNCOPIED_BYTES_MIN && elements(&encoded).count() == 1 {
+            return self.split_around(collection, leaf, range, encoded).await;
+        }
+        let place = leaf.place;
+        collection.draft.splice(place, range, &encoded);
+        self.split_upwards(collection, leaf, place, Level::Leaf).await
     }
 
     /// Gives a long element a leaf of its own, between the elements before and behind a range. A

@@ -18,6 +18,8 @@ use crate::layout::value::Type;
 pub(super) enum Seek<'a> {
     Rank(usize),
     Key(&'a [u8]),
+    /// The same leaf, but its rank may be wrong. That saves a look at each link before it.
+    Unranked(&'a [u8]),
     /// The place behind the last element. The links to it are read from the backs of their nodes,
     /// so their ranges leave out the keys. They serve only for an append.
     End,
@@ -30,7 +32,8 @@ pub(super) struct Child {
     pub(super) count: usize,
 }
 
-const CHILD_BYTES: usize = 10;
+const COUNT_BYTES: usize = 6;
+const CHILD_BYTES: usize = 4 + COUNT_BYTES;
 /// A link whose key is one word.
 const WORD_LINK_BYTES: usize = 2 + 8 + CHILD_BYTES;
 
@@ -89,9 +92,12 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) fn set_count(&mut self, collection: &mut Collection<'_>, count: usize) {
-        self.child.count = count;
-        let value = self.range.end - CHILD_BYTES..self.range.end;
-        collection.draft.splice(self.parent, value, &self.child.to_bytes()[..CHILD_BYTES]);
+        let changed_bits = std::mem::replace(&mut self.child.count, count) ^ count;
+        let changed_bytes = changed_bits.bit_width().div_ceil(8) as usize;
+        if changed_bytes > 0 {
+            let low_bytes = &(count as u64).to_le_bytes()[..changed_bytes.min(COUNT_BYTES)];
+            collection.draft.write(self.parent, self.range.end - COUNT_BYTES, low_bytes);
+        }
     }
 }
 
@@ -101,17 +107,46 @@ pub(super) struct Leaf {
     pub(super) place: Place,
     pub(super) first_rank: usize,
     pub(super) count: usize,
+    pub(super) is_first: bool,
+    pub(super) is_last: bool,
     pub(super) path: SmallVec<[Link; 3]>,
 }
 
 impl Default for Leaf {
     #[inline]
     fn default() -> Self {
-        Self { place: Place::Section(0), first_rank: 0, count: 0, path: SmallVec::new() }
+        let place = Place::Section(0);
+        Self {
+            place,
+            first_rank: 0,
+            count: 0,
+            is_first: true,
+            is_last: true,
+            path: SmallVec::new(),
+        }
     }
 }
 
 impl Tree {
+    /// Goes to a leaf as far as memory has the nodes. Returns `false` if
+    /// [`finish_descent`](Self::finish_descent) has to go on.
+    #[inline]
+    pub(super) fn try_descend(
+        self,
+        collection: &mut Collection<'_>,
+        seek: Seek<'_>,
+        needed_bytes: usize,
+        leaf: &mut Leaf,
+    ) -> Result<bool> {
+        self.begin_descent(collection, leaf);
+        if self.section(collection).shape == 0 {
+            return Ok(true);
+        }
+        let is_found = self.pass_inner_nodes(collection, seek, leaf)?.is_none();
+        Ok(is_found && leaf.try_load(collection, needed_bytes)?)
+    }
+
+    /// Reads a leaf of any length.
     #[inline]
     pub(super) async fn descend(
         self,
@@ -119,55 +154,97 @@ impl Tree {
         seek: Seek<'_>,
         leaf: &mut Leaf,
     ) -> Result<()> {
-        self.find_leaf(collection, seek, leaf).await?;
-        if let Some(link) = leaf.path.last() {
-            leaf.place = collection.load(link.child.page()).await?;
-        }
-        Ok(())
+        self.descend_to_start(collection, seek, usize::MAX, leaf).await.map(drop)
     }
 
     /// Like [`descend`](Self::descend), but does not read a leaf that is a page. The place is then
     /// that of its parent.
-    #[inline]
     pub(super) async fn find_leaf(
         self,
         collection: &mut Collection<'_>,
         seek: Seek<'_>,
         leaf: &mut Leaf,
     ) -> Result<()> {
+        self.begin_descent(collection, leaf);
+        self.fetch_inner_nodes(collection, seek, leaf).await
+    }
+
+    #[inline]
+    fn begin_descent(self, collection: &mut Collection<'_>, leaf: &mut Leaf) {
         collection.draft.trim();
         leaf.place = Place::Section(self.0);
         leaf.first_rank = 0;
         leaf.count = self.len(collection);
+        leaf.is_first = true;
+        leaf.is_last = true;
         leaf.path.clear();
-        for levels_below in (0..self.section(collection).shape).rev() {
-            let child = leaf.choose_child(collection, seek).ok_or_else(|| collection.damaged())?;
-            if levels_below > 0 {
-                leaf.place = match collection.draft.index_of(child.page()) {
-                    Some(index) => Place::Page(index),
-                    None => collection.load(child.page()).await?,
-                };
+    }
+
+    /// Continues a descent down to the link of its leaf. Returns the node that memory lacks, if any.
+    fn pass_inner_nodes(
+        self,
+        collection: &mut Collection<'_>,
+        seek: Seek<'_>,
+        leaf: &mut Leaf,
+    ) -> Result<Option<PageNumber>> {
+        while leaf.path.len() < self.section(collection).shape as usize {
+            if let Some(page) = leaf.page() {
+                let Some(place) = collection.try_load(page)? else { return Ok(Some(page)) };
+                leaf.place = place;
             }
+            leaf.choose_child(collection, seek).ok_or_else(|| collection.damaged())?;
+        }
+        Ok(None)
+    }
+
+    /// Like [`pass_inner_nodes`](Self::pass_inner_nodes), but waits for the nodes.
+    pub(super) async fn fetch_inner_nodes(
+        self,
+        collection: &mut Collection<'_>,
+        seek: Seek<'_>,
+        leaf: &mut Leaf,
+    ) -> Result<()> {
+        while let Some(absent) = self.pass_inner_nodes(collection, seek, leaf)? {
+            collection.fetch(absent).await?;
         }
         Ok(())
     }
 }
 
 impl Leaf {
+    /// The page that the path leads to. `None` at the root.
+    #[inline]
+    pub(super) fn page(&self) -> Option<PageNumber> {
+        self.path.last().map(|link| link.child.page())
+    }
+
     /// Takes one step down from an inner node. The key of a node's first child has no meaning.
-    fn choose_child(&mut self, collection: &Collection<'_>, seek: Seek<'_>) -> Option<Child> {
-        let bytes = collection.draft.bytes(self.place);
+    #[inline(always)]
+    fn choose_child(&mut self, collection: &mut Collection<'_>, seek: Seek<'_>) -> Option<()> {
+        let is_list = collection.kind == Type::List;
+        let (bytes, starts, trace) = collection.draft.searched(self.place);
         let end = self.first_rank + self.count;
         let Choice { range, child, rank } = match seek {
-            Seek::Key(key) => {
+            // Finding the links takes twice as long as one search, so only a second search does it.
+            Seek::Key(key) | Seek::Unranked(key)
+                if !starts.is_empty() || trace.is_searched && find_links(bytes, starts) =>
+            {
+                let index = bisect(bytes, starts, key)?;
+                let (range, link) = element_at(bytes, starts[index].into())?;
+                let passed = match seek {
+                    Seek::Key(_) => count_before(bytes, &starts[1..=index])?,
+                    _ => 0,
+                };
+                Choice { range, child: Child::of(link)?, rank: self.first_rank + passed }
+            }
+            Seek::Key(key) | Seek::Unranked(key) => {
+                trace.is_searched = true;
                 let (start, passed) = pass_lower_links(bytes, key);
                 choose(bytes, start, self.first_rank + passed, |next, _| {
                     compare(next, key).is_gt()
                 })?
             }
-            Seek::Rank(sought)
-                if collection.kind == Type::List && sought > self.first_rank + self.count / 2 =>
-            {
+            Seek::Rank(sought) if is_list && sought > self.first_rank + self.count / 2 => {
                 choose_from_back(bytes, end, sought)?
             }
             Seek::Rank(sought) => {
@@ -178,11 +255,13 @@ impl Leaf {
         };
         self.first_rank = rank;
         self.count = child.count;
+        self.is_first &= range.start == 0;
+        self.is_last &= range.end == bytes.len();
         self.path.push(Link { parent: self.place, range, child });
         // Counts that do not add up would keep a visit from advancing.
         let is_short =
             matches!(seek, Seek::Rank(sought) if (rank + child.count..end).contains(&sought));
-        (!is_short).then_some(child)
+        (!is_short).then_some(())
     }
 
     /// Returns the index and the bytes of a key's element. If there is none, the range is empty and
@@ -238,6 +317,46 @@ struct Choice {
     range: Range<usize>,
     child: Child,
     rank: usize,
+}
+
+/// Fills `starts` with the offsets of the links of an inner node. Returns `false`, and leaves it
+/// empty, for a node whose keys are too long for that.
+#[inline(never)]
+fn find_links(bytes: &[u8], starts: &mut Vec<u16>) -> bool {
+    if u16::try_from(bytes.len()).is_ok() {
+        starts.extend(elements(bytes).map(|(range, _)| range.start as u16));
+    }
+    !starts.is_empty()
+}
+
+/// Returns the index of the last link that is not beyond `key`.
+#[inline]
+fn bisect(bytes: &[u8], starts: &[u16], key: &[u8]) -> Option<usize> {
+    let sought = first_word(key);
+    // The link at `low` is not beyond the key, and the one at `high` is.
+    let mut low = 0;
+    let mut high = starts.len();
+    while high - low > 1 {
+        let middle = low.midpoint(high);
+        let start = usize::from(starts[middle]);
+        let is_beyond = match (bytes.get(start..start + 10), sought) {
+            (Some(link @ [8..0x80, ..0x80, ..]), Some(sought))
+                if let Some(least) = first_word(&link[2..]).filter(|least| *least != sought) =>
+            {
+                least > sought
+            }
+            _ => element_at(bytes, start)?.1.key > key,
+        };
+        (low, high) = std::hint::select_unpredictable(is_beyond, (low, middle), (middle, high));
+    }
+    Some(low)
+}
+
+/// Returns the elements below the links that end at these offsets.
+#[inline]
+fn count_before(bytes: &[u8], ends: &[u16]) -> Option<usize> {
+    let count_of = |end: &u16| bytes.get(..usize::from(*end))?.last_chunk().map(count_in);
+    ends.iter().try_fold(0_usize, |count, end| Some(count.wrapping_add(count_of(end)?)))
 }
 
 /// From the link at `start` on, returns the child before the first one that `is_beyond`, by its

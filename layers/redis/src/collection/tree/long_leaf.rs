@@ -14,7 +14,7 @@ use super::descent::{Child, Leaf, Seek};
 use crate::collection::Collection;
 use crate::collection::deque::End;
 use crate::collection::pages::Start;
-use crate::concurrency::Boxed;
+use crate::concurrency::{Boxed, MaybeReady, or_fail};
 use crate::drafts::{Change, Place};
 use crate::layout::element::{Element, element_at, elements, start_of_element};
 
@@ -39,36 +39,70 @@ impl LongLeaf {
     }
 }
 
-impl Tree {
-    /// Like [`descend`](Self::descend), but of a long leaf it reads only a start of well over
-    /// `needed_bytes`. The place is then that of the leaf's parent.
+impl Leaf {
+    /// A longer leaf is not read whole for a command that needs so many bytes of an element.
     #[inline]
-    pub(super) async fn descend_to_start(
-        self,
+    fn read_bytes_max(&self, needed_bytes: usize) -> usize {
+        if self.count == 1 { READ_BYTES_MAX.saturating_add(needed_bytes) } else { usize::MAX }
+    }
+
+    /// Takes the last step of a descent. Returns `false` if the leaf may be long, or memory lacks it.
+    #[inline]
+    pub(super) fn try_load(
+        &mut self,
         collection: &mut Collection<'_>,
-        seek: Seek<'_>,
         needed_bytes: usize,
-        leaf: &mut Leaf,
-    ) -> Result<Option<LongLeaf>> {
-        self.find_leaf(collection, seek, leaf).await?;
-        let Some(page) = leaf.path.last().map(|link| link.child.page()) else { return Ok(None) };
-        let bytes_max = match leaf.count {
-            1 => READ_BYTES_MAX.saturating_add(needed_bytes),
-            _ => usize::MAX,
+    ) -> Result<bool> {
+        let Some(page) = self.page() else { return Ok(true) };
+        let place = match self.read_bytes_max(needed_bytes) {
+            usize::MAX => collection.try_load(page)?,
+            bytes_max => {
+                let place = collection.draft.index_of(page).map(Place::Page);
+                place.filter(|place| collection.draft.bytes(*place).len() <= bytes_max)
+            }
         };
-        if let Some(place) = collection.draft.index_of(page).map(Place::Page)
-            && collection.draft.bytes(place).len() <= bytes_max
-        {
-            leaf.place = place;
-            return Ok(None);
+        self.place = place.unwrap_or(self.place);
+        Ok(place.is_some())
+    }
+}
+
+impl Tree {
+    /// Goes to a leaf. Of a long one it reads only a start of well over `needed_bytes`, and the place
+    /// is then that of the leaf's parent.
+    #[inline]
+    pub(super) fn descend_to_start<'a>(
+        self,
+        collection: &'a mut Collection<'_>,
+        seek: Seek<'a>,
+        needed_bytes: usize,
+        leaf: &'a mut Leaf,
+    ) -> MaybeReady<'a, Option<LongLeaf>> {
+        if or_fail!(self.try_descend(collection, seek, needed_bytes, leaf)) {
+            return MaybeReady::ok(None);
         }
-        if bytes_max != usize::MAX
-            && let Some(start) = Box::pin(collection.load_unless_longer(page, bytes_max)).await?
-        {
-            return Ok(Some(LongLeaf(start)));
-        }
-        leaf.place = collection.load(page).await?;
-        Ok(None)
+        MaybeReady::Later(self.finish_descent(collection, seek, needed_bytes, leaf))
+    }
+
+    /// Continues where [`try_descend`](Self::try_descend) has stopped.
+    pub(super) fn finish_descent<'a>(
+        self,
+        collection: &'a mut Collection<'_>,
+        seek: Seek<'a>,
+        needed_bytes: usize,
+        leaf: &'a mut Leaf,
+    ) -> Boxed<'a, Option<LongLeaf>> {
+        Box::pin(async move {
+            self.fetch_inner_nodes(collection, seek, leaf).await?;
+            let Some(page) = leaf.page() else { return Ok(None) };
+            let bytes_max = leaf.read_bytes_max(needed_bytes);
+            if bytes_max != usize::MAX
+                && let Some(start) = collection.load_unless_longer(page, bytes_max).await?
+            {
+                return Ok(Some(LongLeaf(start)));
+            }
+            leaf.place = collection.load(page).await?;
+            Ok(None)
+        })
     }
 
     pub(super) fn remove_long<'a>(

@@ -33,7 +33,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use ferrokit_engine::KeyspaceId;
-use ferrokit_primitives::lock;
+use ferrokit_primitives::{lock, prefetch};
 use smallvec::SmallVec;
 
 pub(crate) use self::writes::{BatchWrite, KeyWrite};
@@ -144,8 +144,7 @@ impl Stripes {
 
     /// Loads the stripes of some keys into the processor's cache.
     pub(crate) fn prefetch(&self, hashes: &[KeyHash]) {
-        let words = hashes.iter().map(|hash| self.of(*hash).word.load(Ordering::Relaxed));
-        std::hint::black_box(words.fold(0, |all, word| all ^ word));
+        hashes.iter().for_each(|hash| prefetch(&self.of(*hash).word));
     }
 
     /// Begins a write of one key. Waits while a claim holds the key.

@@ -206,7 +206,7 @@ impl Db<'_> {
 
     /// ARLEN, ARNEXT and ARINFO.
     pub async fn array_info(&mut self, key: &[u8]) -> Result<ArrayInfo> {
-        describe(&mut self.read_collection(key, Kind::Array).await?).await
+        describe(&mut *self.read_collection(key, Kind::Array).await?).await
     }
 
     /// ARINFO with FULL. `visit` gets the number of elements of each [slice](SLICE_LEN) that has some.

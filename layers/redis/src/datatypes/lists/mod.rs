@@ -65,6 +65,7 @@ impl Db<'_> {
         only_if_present: bool,
     ) -> Result<usize> {
         if let [element] = elements
+            && !self.is_combining()
             && let Some(len) = push_in_head(self, key, end, element).await?
         {
             return Ok(len);
@@ -89,6 +90,7 @@ impl Db<'_> {
         visit: &mut VisitBytes<'_>,
     ) -> Result<Option<usize>> {
         if count == 1
+            && !self.is_combining()
             && let Some(element) = pop_in_head(self, key, end).await?
         {
             visit(&element);
@@ -220,7 +222,7 @@ impl Db<'_> {
         element: &[u8],
         search: ListSearch,
     ) -> Result<Vec<usize>> {
-        find(&mut self.read_collection(key, Type::List).await?, element, search).await
+        find(&mut *self.read_collection(key, Type::List).await?, element, search).await
     }
 
     /// LREM: removes the occurrences that a search finds, and returns how many.

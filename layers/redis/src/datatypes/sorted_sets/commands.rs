@@ -207,7 +207,7 @@ impl Db<'_> {
                 rank = highest;
                 seen.insert(rank);
             }
-            if !scored::visit_while(&mut set, rank..rank + 1, End::Front, visit).await? {
+            if !scored::visit_while(&mut set, rank..rank + 1, End::Front, &mut *visit).await? {
                 break;
             }
             set.pace(done).await;

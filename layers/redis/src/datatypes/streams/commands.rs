@@ -488,7 +488,7 @@ impl Db<'_> {
         Ok(acknowledged)
     }
 
-    async fn manage_stream<'c>(&'c mut self, key: &'c [u8]) -> Result<Collection<'c>> {
+    async fn manage_stream<'c>(&'c mut self, key: &'c [u8]) -> Result<Box<Collection<'c>>> {
         let stream = self.write_collection(key, Type::Stream).await?;
         if stream.exists() { Ok(stream) } else { Err(GroupRefusal::NO_STREAM) }
     }
@@ -578,17 +578,17 @@ impl Db<'_> {
 impl Db<'_> {
     /// XINFO STREAM. `full` asks for FULL, with at most this many entries in each list.
     pub async fn stream_info(&mut self, key: &[u8], full: Option<usize>) -> Result<StreamInfo> {
-        info(&mut self.read_collection(key, Type::Stream).await?, full).await
+        info(&mut *self.read_collection(key, Type::Stream).await?, full).await
     }
 
     /// Like [`stream_info`](Self::stream_info), with producers and released entries.
     pub async fn stream_report(&mut self, key: &[u8], full: Option<usize>) -> Result<StreamReport> {
-        report(&mut self.read_collection(key, Type::Stream).await?, full).await
+        report(&mut *self.read_collection(key, Type::Stream).await?, full).await
     }
 
     /// XINFO GROUPS.
     pub async fn stream_groups(&mut self, key: &[u8]) -> Result<Vec<GroupInfo>> {
-        groups(&mut self.read_collection(key, Type::Stream).await?, None).await
+        groups(&mut *self.read_collection(key, Type::Stream).await?, None).await
     }
 
     /// XINFO CONSUMERS.

@@ -108,11 +108,11 @@ pub(super) fn append(
         }
         state.last_id = id;
         state.entries_added = state.entries_added.wrapping_add(1);
-        let encoded = match encode(state.last_node.number, fields) {
+        let mut encoded = match encode(state.last_node.number, fields) {
             long if long.len() >= UNCOPIED_BYTES_MIN => encode_in_place(&id.key(), long.into_vec()),
             short => Element::new(&id.key(), &short).encode(),
         };
-        Deque::push_encoded(stream, End::Back, encoded).await
+        Deque::push_encoded(stream, End::Back, &mut encoded).await
     })
 }
 

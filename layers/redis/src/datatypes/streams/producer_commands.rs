@@ -95,7 +95,7 @@ impl Db<'_> {
         stream.without_waking().commit().await
     }
 
-    async fn existing_stream<'c>(&'c mut self, key: &'c [u8]) -> Result<Collection<'c>> {
+    async fn existing_stream<'c>(&'c mut self, key: &'c [u8]) -> Result<Box<Collection<'c>>> {
         let stream = self.write_collection(key, Type::Stream).await?;
         shared::check_local(&stream, UNMERGEABLE)?;
         if stream.exists() { Ok(stream) } else { Err(Refusal::NO_SUCH_KEY) }

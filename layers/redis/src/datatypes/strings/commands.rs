@@ -43,6 +43,12 @@ impl ManyVisitor for Pair {
     }
 }
 
+#[inline]
+fn sum_of(current: Option<Entry<'_>>, delta: i64) -> Result<i64> {
+    let before = string_of(current)?.map_or(Some(0), parse_integer);
+    before.ok_or(Refusal::NOT_AN_INTEGER)?.checked_add(delta).ok_or(Refusal::OVERFLOW)
+}
+
 impl Db<'_> {
     /// Passes the string of a key to `visit`, and returns whether the key exists.
     ///
@@ -314,10 +320,7 @@ impl Db<'_> {
     pub async fn incr_by(&mut self, key: &[u8], delta: i64) -> Result<i64> {
         let mut outcome = Err(Refusal::NOT_AN_INTEGER);
         let mut change = |current: Option<Entry<'_>>, out: &mut Vec<u8>| {
-            outcome = string_of(current).and_then(|before| {
-                let before = before.map_or(Some(0), parse_integer);
-                before.ok_or(Refusal::NOT_AN_INTEGER)?.checked_add(delta).ok_or(Refusal::OVERFLOW)
-            });
+            outcome = sum_of(current, delta);
             match &outcome {
                 Ok(sum) => push_integer(out, *sum),
                 Err(_) => return Update::Keep,
@@ -330,6 +333,30 @@ impl Db<'_> {
         let sum = outcome?;
         self.happened(Event::string("incrby"), key);
         Ok(sum)
+    }
+
+    /// INCRBY of the first of several keys, each by its delta, with one write. It visits their sums,
+    /// and returns how many there are. The next key needs [`incr_by`](Self::incr_by): it may be
+    /// absent, or have to wait, or fail.
+    pub fn incr_in_place(
+        &mut self,
+        keys: &[&[u8]],
+        deltas: &[i64],
+        mut visit: impl FnMut(i64),
+    ) -> usize {
+        let mut sums = SmallVec::<[i64; 16]>::new();
+        let mut add = |index: usize, entry: Entry<'_>, out: &mut Vec<u8>| {
+            let Ok(sum) = sum_of(Some(entry), deltas[index]) else { return false };
+            sums.push(sum);
+            push_integer(out, sum);
+            true
+        };
+        let count = self.update_in_place(&keys[..keys.len().min(deltas.len())], &mut add);
+        for (key, sum) in keys[..count].iter().zip(sums) {
+            self.happened(Event::string("incrby"), key);
+            visit(sum);
+        }
+        count
     }
 
     /// INCRBYFLOAT: returns the sum in its stored form.

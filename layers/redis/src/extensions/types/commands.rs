@@ -169,7 +169,7 @@ impl Db<'_> {
 }
 
 /// Returns the payload of a value.
-pub(crate) async fn dump(collection: Collection<'_>, name: TypeName) -> Result<Vec<u8>> {
+pub(crate) async fn dump(collection: Box<Collection<'_>>, name: TypeName) -> Result<Vec<u8>> {
     let registered = collection.store().types().named(name)?;
     let mut payload = PayloadWriter::new(name, registered.payload_version);
     registered.methods.dump(&mut ValueReader::new(collection), &mut payload).await?;
@@ -178,9 +178,9 @@ pub(crate) async fn dump(collection: Collection<'_>, name: TypeName) -> Result<V
 
 /// Fills an empty value from a payload, and returns it for the commit.
 pub(crate) async fn restore<'c>(
-    collection: Collection<'c>,
+    collection: Box<Collection<'c>>,
     mut payload: PayloadReader<'_>,
-) -> Result<Collection<'c>> {
+) -> Result<Box<Collection<'c>>> {
     let registered = collection.store().types().for_payload(&payload)?;
     let mut value = ValueWriter::new(collection);
     registered.methods.restore(&mut payload, &mut value).await?;
@@ -191,6 +191,9 @@ pub(crate) async fn restore<'c>(
 }
 
 /// Returns the size that a value's type reports.
-pub(crate) async fn size(collection: Collection<'_>, registered: &Registered) -> Result<usize> {
+pub(crate) async fn size(
+    collection: Box<Collection<'_>>,
+    registered: &Registered,
+) -> Result<usize> {
     registered.methods.size(&mut ValueReader::new(collection)).await
 }

@@ -114,7 +114,7 @@ pub struct LinkedValue<'a> {
 
 /// Adds the steps of a whole value, and returns its state.
 pub(crate) async fn list_steps(
-    collection: Collection<'_>,
+    collection: Box<Collection<'_>>,
     name: TypeName,
     out: &mut dyn StepSink,
 ) -> Result<Vec<u8>> {
@@ -127,7 +127,7 @@ pub(crate) async fn list_steps(
 
 /// Visits the elements of a value, and returns whether its type shows them.
 pub(crate) async fn visit_elements(
-    collection: Collection<'_>,
+    collection: Box<Collection<'_>>,
     name: TypeName,
     visit: &mut VisitEntry<'_>,
 ) -> Result<bool> {

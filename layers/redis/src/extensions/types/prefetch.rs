@@ -81,6 +81,6 @@ impl CombinedWrite {
         };
         let state = draft.bytes(Place::Section(STATE));
         let items = commands.map(|[first, _]| first);
-        self.prefetch_pages(store, &store.likely_pages(*name, &draft.header, state, items));
+        self.prefetch_pages(store, store.likely_pages(*name, &draft.header, state, items));
     }
 }

@@ -18,13 +18,13 @@ pub type VisitEntry<'a, T = ()> = dyn FnMut(&[u8], &[u8]) -> T + Send + 'a;
 /// Writers of a large value wait while a reader has it open, so do not keep it beyond one command.
 /// The `async` methods fail with the engine's errors.
 pub struct ValueReader<'c> {
-    pub(super) collection: Collection<'c>,
+    pub(super) collection: Box<Collection<'c>>,
     /// The calls so far. A command of many calls pauses between some of them.
     calls: usize,
 }
 
 impl<'c> ValueReader<'c> {
-    pub(super) fn new(collection: Collection<'c>) -> Self {
+    pub(super) fn new(collection: Box<Collection<'c>>) -> Self {
         Self { collection, calls: 0 }
     }
 

@@ -123,7 +123,10 @@ impl ValueWriter<'_> {
 }
 
 /// Copies the parts of a value into memory.
-pub(crate) async fn export(collection: Collection<'_>, name: TypeName) -> Result<ModuleContents> {
+pub(crate) async fn export(
+    collection: Box<Collection<'_>>,
+    name: TypeName,
+) -> Result<ModuleContents> {
     let mut value = ValueReader::new(collection);
     let mut table = Strings::default();
     let mut tree = Strings::default();

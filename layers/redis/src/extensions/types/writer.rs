@@ -27,7 +27,7 @@ pub struct ValueWriter<'c> {
 }
 
 impl<'c> ValueWriter<'c> {
-    pub(super) fn new(mut collection: Collection<'c>) -> Self {
+    pub(super) fn new(mut collection: Box<Collection<'c>>) -> Self {
         // Only a table of this encoding leaves the head when it grows.
         collection.set_encoding(Encoding::Large);
         Self {
@@ -159,7 +159,7 @@ impl<'c> ValueWriter<'c> {
     }
 
     /// Returns the collection for its commit.
-    pub(super) fn into_collection(self) -> Result<Collection<'c>> {
+    pub(super) fn into_collection(self) -> Result<Box<Collection<'c>>> {
         if self.incomplete_changes > 0 { Err(INCOMPLETE) } else { Ok(self.reader.collection) }
     }
 

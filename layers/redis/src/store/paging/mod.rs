@@ -64,8 +64,13 @@ impl Paging {
     }
 
     #[inline]
+    pub(crate) fn try_share(&self, id: CollectionId) -> Option<RwLockReadGuard<'_, ()>> {
+        self.latch(id).try_read()
+    }
+
+    #[inline]
     pub(crate) async fn share(&self, id: CollectionId) -> RwLockReadGuard<'_, ()> {
-        match self.latch(id).try_read() {
+        match self.try_share(id) {
             Some(shared) => shared,
             None => Box::pin(self.latch(id).read()).await,
         }

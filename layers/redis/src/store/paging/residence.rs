@@ -1,127 +1,165 @@
-//! [`Residence`]: where the [resident pages](ResidentPages) of collections lie between two writes.
-//!
-//! Each latch has a place for one collection. Every writer of pages that a command can reach takes
-//! their latch, which counts these commits. So pages are valid while the count is the one that they
-//! have seen, whether the other writer was a transaction or a primary.
+//! [`Residence`]: the [resident pages](ResidentPages) of all latches. It is the engine's cache of
+//! the pages that are [written behind](ferrokit_engine::write_behind).
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use ferrokit_primitives::lock;
+use ferrokit_engine::{BehindCache, CommitTicket, Op, WriteBehind};
 
 use super::LATCHES;
-use crate::drafts::{Budget, ResidentPages};
+use crate::drafts::{Budget, Residency, ResidentPages};
 use crate::layout::header::CollectionId;
+use crate::layout::keyspaces::PAGES;
+use crate::layout::pages::PageNumber;
 use crate::store::Store;
 
 /// The elements of a resident collection take at most this part of the budget. As pages they take
 /// about twice as much. Keeping only the inner nodes of a larger one gains nothing.
 const COLLECTION_SHARE: usize = 3;
+/// The pages that one tick stores, in about a millisecond.
+const STORED_PER_TICK: usize = 512;
 
-/// The places of all latches.
 #[derive(Default)]
 pub(crate) struct Residence {
+    latches: Arc<Latches>,
+    /// The longest page that the engine lets stay unstored; 0 if it does not write behind.
+    unstored_len_max: usize,
+}
+
+/// The part that the engine shares.
+#[derive(Default)]
+struct Latches {
     /// Empty in a store without resident pages.
-    places: Box<[Place]>,
+    pages: Box<[Arc<ResidentPages>]>,
     budget: Arc<Budget>,
 }
 
-#[derive(Default)]
-#[repr(align(64))]
-struct Place {
-    commits: AtomicU64,
-    state: Mutex<PlaceState>,
+impl Latches {
+    #[inline]
+    fn of(&self, id: CollectionId) -> Option<&Arc<ResidentPages>> {
+        self.pages.get(id as usize % LATCHES)
+    }
+
+    #[inline]
+    fn look_at_unstored<T>(&self, key: &[u8], look: impl FnOnce(&[u8], u64) -> T) -> Option<T> {
+        let page @ (id, _) = PageNumber::of_key(key)?;
+        self.of(id)?.look_at_unstored(page, look)
+    }
 }
 
-#[derive(Default)]
-struct PlaceState {
-    /// The collection that was last opened for a write.
-    last_id: CollectionId,
-    pages: Option<Box<ResidentPages>>,
+impl BehindCache for Latches {
+    fn has(&self, key: &[u8]) -> bool {
+        self.look_at_unstored(key, |_, _| ()).is_some()
+    }
+
+    fn copy(&self, key: &[u8], out: &mut Vec<u8>) -> Option<u64> {
+        self.look_at_unstored(key, |bytes, version| {
+            out.extend_from_slice(bytes);
+            version
+        })
+    }
+
+    fn visit_keys(&self, visit: &mut dyn FnMut(&[u8])) {
+        let unstored = self.pages.iter().flat_map(|pages| pages.unstored_pages());
+        unstored.for_each(|(id, number)| visit(&number.key(id)));
+    }
+
+    fn note_stored(&self, key: &[u8], version: u64) {
+        if let Some(page @ (id, _)) = PageNumber::of_key(key)
+            && let Some(pages) = self.of(id)
+        {
+            pages.note_stored(page, version);
+        }
+    }
+
+    fn note_cleared(&self) {
+        self.pages.iter().for_each(|pages| pages.clear());
+    }
+
+    fn bytes(&self) -> u64 {
+        self.budget.unstored_bytes() as u64
+    }
 }
 
 impl Residence {
-    #[inline]
-    fn place(&self, id: CollectionId) -> Option<&Place> {
-        self.places.get(id as usize % LATCHES)
-    }
-
     /// Counts a commit, whose writer has just taken the latch.
     #[inline]
     pub(super) fn note_commit(&self, id: CollectionId) {
-        if let Some(place) = self.place(id) {
-            place.commits.fetch_add(1, Ordering::SeqCst);
+        if let Some(pages) = self.latches.of(id) {
+            pages.note_commit();
         }
     }
 
-    /// Returns the pages for the holder of a collection's key, if the collection is small enough
-    /// and was the last one of its latch to be opened. They may be none yet.
-    pub(crate) fn take(&self, id: CollectionId, paged_bytes: usize) -> Option<Box<ResidentPages>> {
-        let fits = paged_bytes <= self.budget.bytes_max() / COLLECTION_SHARE;
-        let place = self.place(id).filter(|_| fits)?;
-        let mut state = lock(&place.state);
-        if std::mem::replace(&mut state.last_id, id) != id {
-            return None;
-        }
-        let kept = state.pages.take();
-        drop(state);
-        let commits = place.commits.load(Ordering::SeqCst);
-        let valid = kept.filter(|pages| pages.id == id && pages.commits == commits);
-        let new = || Box::new(ResidentPages::new(id, commits, Arc::clone(&self.budget)));
-        let mut pages = valid.unwrap_or_else(new);
-        pages.is_in_use = true;
-        Some(pages)
+    /// See [`ResidentPages::enter`]. A large collection gets no pages.
+    #[inline]
+    pub(crate) fn enter(
+        &self,
+        id: CollectionId,
+        paged_bytes: usize,
+    ) -> Option<(Residency, CommitTicket)> {
+        let fits = paged_bytes <= self.latches.budget.bytes_max() / COLLECTION_SHARE;
+        self.latches.of(id).filter(|_| fits)?.enter(id)
     }
 
-    /// Keeps the pages for the next write, if they are still valid.
-    pub(crate) fn give_back(&self, mut pages: Box<ResidentPages>) {
-        let is_current = |place: &&Place| place.commits.load(Ordering::SeqCst) == pages.commits;
-        let Some(place) = self.place(pages.id).filter(is_current) else { return };
-        pages.count();
-        // Other threads may have taken the same room meanwhile.
-        if self.budget.used_bytes() > self.budget.bytes_max() {
-            return;
-        }
-        let replaced = lock(&place.state).pages.replace(pages);
-        // Freed outside the lock.
-        drop(replaced);
-    }
-
-    /// Drops the pages that no write has used since the last call.
-    pub(crate) fn drop_idle(&self) {
-        if self.budget.used_bytes() == 0 {
-            return;
-        }
-        for place in &self.places {
-            let idle = lock(&place.state).pages.take_if(|it| !std::mem::take(&mut it.is_in_use));
-            drop(idle);
-        }
+    #[inline]
+    pub(crate) fn unstored_len_max(&self) -> usize {
+        self.unstored_len_max
     }
 }
 
 impl Store {
     /// This store, but busy hashes, sets and sorted sets keep up to `bytes_max` of their pages in
-    /// memory between writes. A [tick](Self::tick) drops those that were not used since the last one.
+    /// memory between writes. If the engine can, it only logs their edits, and stores the pages later.
+    /// A [tick](Self::tick) drops those that were not used since the last one.
     /// All writes of the engine must then go through the store.
     #[must_use]
     pub fn with_resident_pages(mut self, bytes_max: usize) -> Self {
-        self.paging.residence.places = (0..LATCHES).map(|_| Place::default()).collect();
+        let budget = Arc::<Budget>::default();
+        let pages_of_latch = |_| Arc::new(ResidentPages::new(Arc::clone(&budget)));
+        let pages = (0..LATCHES).map(pages_of_latch).collect();
+        let latches = Arc::new(Latches { pages, budget });
+        let attach = |engine: &dyn WriteBehind| engine.attach(PAGES, Arc::clone(&latches) as _);
+        let unstored_len_max = self.write_behind().and_then(attach).unwrap_or(0);
+        self.paging.residence = Residence { latches, unstored_len_max };
         self.set_resident_bytes_max(bytes_max);
         self
     }
 
     /// Changes the limit of a store [with resident pages](Self::with_resident_pages).
     pub fn set_resident_bytes_max(&self, bytes: usize) {
-        self.paging.residence.budget.set_bytes_max(bytes);
+        self.residence().latches.budget.set_bytes_max(bytes);
     }
 
     /// The memory that resident pages take.
     pub fn resident_bytes(&self) -> usize {
-        self.paging.residence.budget.used_bytes()
+        self.residence().latches.budget.used_bytes()
     }
 
     #[inline]
     pub(crate) fn residence(&self) -> &Residence {
         &self.paging.residence
+    }
+
+    #[inline]
+    pub(crate) fn write_behind(&self) -> Option<&dyn WriteBehind> {
+        self.own_engine().as_edit_batches()?.as_write_behind()
+    }
+
+    /// Drops the pages that no write has used since the last call. Those that are unstored go to
+    /// the engine first, some in each call.
+    pub(crate) fn drop_idle_pages(&self) {
+        if self.resident_bytes() == 0 {
+            return;
+        }
+        let mut unstored = Vec::new();
+        for pages in &self.residence().latches.pages {
+            unstored.extend(pages.drop_if_idle(STORED_PER_TICK - unstored.len()));
+        }
+        let Some(engine) = self.write_behind() else { return };
+        for (id, number) in unstored {
+            // An engine that has to wait, or fails, is asked again at the next tick.
+            if !matches!(engine.store(&number.key(id)), Op::Ready(Ok(()))) {
+                return;
+            }
+        }
     }
 }

@@ -3,9 +3,10 @@
 use std::ops::Range;
 
 use ferrokit_engine::WriteOptions;
+use ferrokit_redis::dump::Contents;
 use ferrokit_redis::sorted_sets::{AddConditions, Interval};
 use ferrokit_redis::{ClientId, CombinedWrite, Db, End, Ending, KeySet, Result};
-use ferrokit_storage::sim::SimMachine;
+use ferrokit_storage::sim::{CrashMode, SimMachine};
 use ferrokit_testing::effort;
 
 use super::{Case, HYBRIDLOG, LSM, PAGES, elements, slices};
@@ -22,6 +23,14 @@ impl Case {
     fn add_members(&self, numbers: Range<usize>) -> Result<usize> {
         let add = |member: &Vec<u8>| self.run(async |db| db.set_add(b"set", &[member]).await);
         elements(numbers).iter().map(add).sum()
+    }
+
+    fn contents(&self) -> Option<Contents> {
+        self.run(async |db| db.peek_contents(b"set").await).unwrap()
+    }
+
+    fn stat(&self, name: &str) -> u64 {
+        self.store.engine().stats().get(name).unwrap()
     }
 }
 
@@ -162,22 +171,95 @@ fn step(case: &Case, roll: u64) -> Option<Vec<usize>> {
     }
 }
 
+fn rolls(seed: u64) -> impl Iterator<Item = u64> {
+    let next = |random: &u64| Some(random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
+    std::iter::successors(Some(seed), next).skip(1).map(|random| random >> 16)
+}
+
 #[test]
 fn random_writes_give_the_same_answers_and_data_with_and_without_resident_pages() {
     for (seed, url, budget) in [(1, HYBRIDLOG, BUDGET), (2, LSM, 150 << 10)] {
         println!("seed {seed}");
         let resident = Case::with_resident_pages(url, SimMachine::new(seed), budget);
         let plain = Case::open(url, SimMachine::new(seed));
-        let mut random = seed;
         let mut most = 0;
-        for number in 0..effort(400, 4000) {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let roll = random >> 16;
+        for (number, roll) in rolls(seed).take(effort(400, 4000)).enumerate() {
             assert_eq!(step(&resident, roll), step(&plain, roll), "step {number}");
             most = most.max(resident.store.resident_bytes());
         }
         assert!(most > 0);
-        let contents = |case: &Case| case.run(async |db| db.peek_contents(b"set").await).unwrap();
-        assert!(contents(&resident) == contents(&plain));
+        assert!(url != HYBRIDLOG || resident.stat("behind_edits") > 0);
+        assert!(resident.contents() == plain.contents());
+    }
+}
+
+/// A sorted set in an engine that writes behind. Some of its pages are unstored.
+fn with_unstored_pages() -> Case {
+    let case = Case::with_resident_pages(HYBRIDLOG, SimMachine::new(1), BUDGET);
+    for (number, member) in elements(0..600).iter().enumerate() {
+        let scored = [(member.as_slice(), (number % 50) as f64)];
+        case.run(async |db| db.sorted_set_add(b"set", &scored, AddConditions::default()).await)
+            .unwrap();
+        case.host.settle();
+        if number >= 400 && case.stat("behind_bytes") > 0 {
+            return case;
+        }
+    }
+    panic!("no page is unstored");
+}
+
+#[test]
+fn ticks_store_the_pages_of_a_collection_that_has_become_idle() {
+    let case = with_unstored_pages();
+    let contents = case.contents();
+    for _ in 0..10 {
+        case.store.tick();
+        case.host.settle();
+    }
+    assert_eq!((case.stat("behind_bytes"), case.store.resident_bytes()), (0, 0));
+    assert!(case.contents() == contents);
+}
+
+#[test]
+fn a_deleted_collection_leaves_no_unstored_page() {
+    let case = with_unstored_pages();
+    case.run(async |db| db.delete(&[b"set"]).await).unwrap();
+    case.assert_all_reclaimed();
+    assert_eq!(case.stat("behind_bytes"), 0);
+    let case = with_unstored_pages();
+    case.run(async |db| db.flush().await).unwrap();
+    case.assert_all_reclaimed();
+    assert_eq!(case.stat("behind_bytes"), 0);
+}
+
+#[test]
+fn a_crash_while_pages_are_unstored_leaves_whole_commands() {
+    // These commands never fail halfway, so each error is the crash.
+    let history: Vec<_> = rolls(3).filter(|roll| roll % 64 != 12).take(400).collect();
+    let run = |case: &Case, roll: u64| {
+        case.host.background.step();
+        if roll.is_multiple_of(23) {
+            case.store.tick();
+        }
+        case.run(async |db| command(db, roll).await)
+    };
+    let open = || Case::with_resident_pages(HYBRIDLOG, SimMachine::new(1), BUDGET);
+    let whole = open();
+    let first = whole.machine.io_count();
+    history.iter().for_each(|roll| _ = run(&whole, *roll).unwrap());
+    assert!(whole.stat("behind_edits") > 200);
+    let end = whole.machine.io_count();
+    for io in (first..end).step_by(((end - first) / effort(8, 100)) as usize | 1) {
+        println!("seed 3, I/O {io}");
+        let case = open();
+        case.machine.crash_at(io);
+        let done = history.iter().take_while(|roll| run(&case, **roll).is_ok()).count();
+        let found = Case::open(HYBRIDLOG, case.machine.crash(CrashMode::Random(io))).contents();
+        let model = Case::open("memory:", SimMachine::new(1));
+        history[..done].iter().for_each(|roll| _ = run(&model, *roll).unwrap());
+        if model.contents() != found {
+            run(&model, history[done]).unwrap();
+        }
+        assert!(model.contents() == found, "after {done} commands");
     }
 }

@@ -1,8 +1,10 @@
 //! The work that commands on one key share: combined writes, kept reads, and reading ahead.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_engine::{Durability, KeyspaceId};
+use ferrokit_engine::{Durability, KeyspaceId, StoppableClock};
+use ferrokit_redis::db::PlainPut;
 use ferrokit_redis::read_ahead::Target;
 use ferrokit_redis::sorted_sets::AddConditions;
 use ferrokit_redis::{ClientId, CombinedWrite, Db, End, Ending, KeptRead, Result, Tally};
@@ -167,4 +169,22 @@ fn a_write_finds_the_pages_that_were_read_ahead() {
     assert!(ahead >= before + 2, "the leaves of both scores are on disk");
     add(&[(&members[1], 1000.5)]).unwrap();
     assert_eq!(disk_reads(), ahead);
+}
+
+/// Its commands are then admitted again, and get the answer of a replica.
+#[test]
+fn combined_puts_are_discarded_if_the_store_has_become_a_replica() {
+    let Case { store, host, machine } = Case::open(HYBRIDLOG, SimMachine::new(1));
+    let clock = &host.env.clock;
+    let view = ferrokit_engines::read_only_view(Arc::clone(store.engine()), Arc::clone(clock));
+    let store = store.replicable(Arc::new(StoppableClock::stopped(Arc::clone(clock))), view);
+    let case = Case { store, host, machine };
+    let mut write = CombinedWrite::default();
+    let put = async |db: &mut Db<'_>| {
+        db.put_combined(&[PlainPut { key: b"key", value: b"value", expire_at: None }]).await;
+        Ok(())
+    };
+    case.combine(&mut write, put).unwrap();
+    case.host.wait(case.store.become_replica());
+    assert!(matches!(case.host.wait(write.commit(&case.store, ClientId(0))), Ending::Discarded));
 }

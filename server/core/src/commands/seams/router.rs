@@ -45,6 +45,9 @@ pub trait Router: Send + Sync {
     /// Whether a move or a succession waits for the commands that are running.
     fn awaits_commands(&self) -> bool;
 
+    /// Whether it passes the requests of clients on to other servers, and does not redirect them.
+    fn forwards_requests(&self, settings: &Settings) -> bool;
+
     /// Whether it wants to know the cost of each request.
     fn counts_costs(&self, settings: &Settings) -> bool;
 

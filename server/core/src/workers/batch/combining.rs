@@ -3,10 +3,11 @@
 //! They are always the last ones that have run, because any other request ends the write first. So
 //! if the write is discarded, the batch goes back to the first of them, and runs each by itself.
 
+use ferrokit_protocol::Command;
 use ferrokit_redis::{ClientId, Ending};
 
 use super::Batch;
-use crate::commands::{self, Lookup, metering};
+use crate::commands::{self, CommandEntry, Lookup, metering};
 use crate::network::incoming::follow_ready_tasks;
 use crate::workers::hot_keys::{Heat, Participant, WriteLoan, WriteSlot};
 
@@ -14,6 +15,12 @@ use crate::workers::hot_keys::{Heat, Participant, WriteLoan, WriteSlot};
 pub(super) struct Unsettled<'b> {
     participant: Participant<'b>,
     before: Progress,
+}
+
+impl<'b> Unsettled<'b> {
+    pub(super) fn participant(&self) -> &Participant<'b> {
+        &self.participant
+    }
 }
 
 /// How far a batch has come.
@@ -34,17 +41,30 @@ impl<'b> Batch<'b> {
     #[inline]
     pub(super) fn heat(&mut self, lookup: Lookup<'_>, offset: usize) -> Heat<'b> {
         let desk: &'b _ = self.desk;
-        if !lookup.is_ok_and(|entry| commands::may_combine(&desk.services, self.session, entry)) {
-            return Heat::Alone;
-        }
-        if lookup.is_ok_and(|entry| self.session.has_rule_for(entry, self.request_at(offset))) {
+        let Ok(entry) = lookup else { return Heat::Alone };
+        let request = || self.request_at(offset);
+        let is_put = offset == 0 && self.is_put_among_others(entry, request());
+        if !is_put && !commands::may_combine(&desk.services, self.session, entry)
+            || self.session.has_rule_for(entry, request())
+        {
             return Heat::Alone;
         }
         if *self.uncombined > 0 {
             *self.uncombined -= 1;
             return Heat::Alone;
         }
-        desk.hot_keys.note_write(self.session.keyspace, self.request_at(offset).at(1))
+        match is_put {
+            true => desk.hot_keys.note_put(),
+            false => desk.hot_keys.note_write(self.session.keyspace, self.request_at(offset).at(1)),
+        }
+    }
+
+    /// Whether the first request is a put that other connections may join. A pipeline has its runs.
+    #[inline]
+    fn is_put_among_others(&self, entry: &CommandEntry, request: Command<'_>) -> bool {
+        self.worker.fair_share.active() > 1
+            && request.extent() == self.workspace.input.unread().len()
+            && commands::may_combine_puts(&self.desk.services, self.session, entry, request)
     }
 
     /// Whether the earlier requests must be settled before one that belongs into this slot.
@@ -118,7 +138,7 @@ impl<'b> Batch<'b> {
         let Some(Unsettled { participant, before }) = self.unsettled.take() else { return Ok(()) };
         let services = &self.desk.services;
         let is_first = participant.is_first;
-        let ending = participant.finish(services.store(), ClientId(self.session.client.id)).await;
+        let ending = participant.finish(services, ClientId(self.session.client.id)).await;
         let replies = self.replies - before.replies;
         match ending {
             Ending::Written(ticket) => {

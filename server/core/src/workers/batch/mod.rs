@@ -4,12 +4,14 @@
 //! reply bytes than are sent at once. If the values are larger, it is given up before any of it is
 //! answered, and shorter runs follow.
 //!
-//! Writes of a hot collection are [combined](combining).
+//! Writes of a hot collection are [combined](combining). Most other requests of a pipeline run in a
+//! [streak](streak).
 
 mod combining;
 mod errands;
 mod prefetch;
 mod slices;
+mod streak;
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -189,12 +191,14 @@ impl<'b> Batch<'b> {
             if !is_end && self.must_settle_before(slot) && self.settle().await.is_err() {
                 continue;
             }
-            let mut is_in_run = self.try_add_to_run(&parsed, lookup);
+            let joins_run =
+                |batch: &mut Self| slot.is_none() && batch.try_add_to_run(&parsed, lookup);
+            let mut is_in_run = joins_run(self);
             if !is_in_run && self.deferred > 0 {
                 if !self.finish_run().await {
                     continue;
                 }
-                is_in_run = self.try_add_to_run(&parsed, lookup);
+                is_in_run = joins_run(self);
             }
             if is_in_run {
                 if self.workspace.run.len() >= *self.run_len_max {
@@ -227,9 +231,13 @@ impl<'b> Batch<'b> {
                     };
                     let Ok(loan) = loan else { continue };
                     self.run_one(len, lookup, loan).await;
+                    drop(heat);
                     if !was_authenticated {
                         limits = self.limits();
                         self.workspace.lookahead.clear();
+                    }
+                    if !self.workspace.lookahead.is_empty() && self.session.may_go_on() {
+                        self.run_streak().await;
                     }
                 }
                 Ok(Parsed::Incomplete { needed }) => return BatchEnd::All { needed },
@@ -340,9 +348,14 @@ impl<'b> Batch<'b> {
         if let Some(loan) = loan {
             self.give_back_write(loan, before);
         }
-        if self.unsettled.is_some() {
-            return;
+        if self.unsettled.is_none() {
+            self.follow_request(misses).await;
         }
+    }
+
+    /// Follows a request before which the batch had so many misses.
+    #[inline]
+    async fn follow_request(&mut self, misses: u64) {
         if self.tally.misses > misses && self.desk.services.store().has_due_expiries() {
             self.publish_expired().await;
         }

@@ -89,6 +89,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .arguments("key:key...")
         .complexity("O(N) where N is the number of keys to retrieve.");
     group
+        .treated(Treatment::PUTS_STRINGS)
         .putting(put_runs::count_in_mset)
         .command("mset", AtLeast(3), mset)
         .flags(Flags::WRITE | Flags::DENYOOM)
@@ -107,6 +108,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) where N is the number of keys to set.")
         .since("1.0.1");
     group
+        .treated(Treatment::PUTS_STRINGS)
         .putting(|_| Some(1))
         .command("psetex", Exactly(4), async |cx| set_until(cx, Unit::Millis).await)
         .flags(Flags::WRITE | Flags::DENYOOM)
@@ -117,7 +119,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("2.6.0")
         .replaced("2.6.12", "`SET` with `PX`");
     group
-        .treated(Treatment::QUICK)
+        .treated(Treatment::QUICK | Treatment::PUTS_STRINGS)
         .putting(put_runs::count_in_set)
         .command("set", AtLeast(3), set)
         .flags(Flags::WRITE | Flags::DENYOOM)
@@ -143,7 +145,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .changed("7.0.0", "`NX` and `GET` may be combined.")
         .changed("8.4.0", "`IFEQ`, `IFNE`, `IFDEQ` and `IFDNE` compare the old string.");
     group
-        .treated(Treatment::QUICK)
+        .treated(Treatment::QUICK | Treatment::PUTS_STRINGS)
         .putting(|_| Some(1))
         .command("setex", Exactly(4), async |cx| set_until(cx, Unit::Seconds).await)
         .flags(Flags::WRITE | Flags::DENYOOM)
@@ -326,7 +328,7 @@ async fn mget(cx: &mut Context<'_>) -> Outcome {
 
 /// MSET, as one batch: all keys change at once, or none.
 async fn mset(cx: &mut Context<'_>) -> Outcome {
-    if cx.calls() > 1 {
+    if put_runs::takes(cx) {
         return put_runs::run(cx, Form::Pairs).await;
     }
     set_many(cx, Condition::Always).await?;
@@ -348,7 +350,7 @@ async fn set_many(cx: &mut Context<'_>, condition: Condition) -> Result<bool, Re
 }
 
 async fn set(cx: &mut Context<'_>) -> Outcome {
-    if cx.calls() > 1 {
+    if put_runs::takes(cx) {
         return put_runs::run(cx, Form::Set).await;
     }
     if cx.args.len() == 3 {
@@ -398,7 +400,7 @@ async fn set_nx(cx: &mut Context<'_>) -> Outcome {
 }
 
 async fn set_until(cx: &mut Context<'_>, unit: Unit) -> Outcome {
-    if cx.calls() > 1 {
+    if put_runs::takes(cx) {
         return put_runs::run(cx, Form::TimeFirst(unit)).await;
     }
     let at = expire_time::positive(cx.args.at(2), unit, cx.db.timestamp(), cx.entry.name)?;
