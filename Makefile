@@ -137,7 +137,8 @@ nested: clippy ## type-check the crates outside the workspace, such as fuzz and 
 
 # The models do not run the storage layer, so optimizing it would only cost time.
 loom: ## the loom models of the hybrid log
-	RUSTFLAGS="--cfg loom" cargo test --locked --target-dir $(TARGET)/loom --no-default-features \
+	RUSTC_WRAPPER="$(CURDIR)/.cargo/own-loom" RUSTFLAGS="--cfg loom" \
+	  cargo test --locked --target-dir $(TARGET)/loom --no-default-features \
 	  --config profile.dev.package.ferrokit-storage.opt-level=0 -p ferrokit-hybridlog --lib models
 
 MODEL = --locked --manifest-path frontends/node/model/Cargo.toml --target-dir $(TARGET)/nested

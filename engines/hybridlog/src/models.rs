@@ -1,8 +1,7 @@
 //! Loom models of the protocols that depend on memory order. They run the real code:
 //!
 //! ```text
-//! RUSTFLAGS="--cfg loom" CARGO_TARGET_DIR=target/loom \
-//!     cargo test -p ferrokit-hybridlog --lib --release models
+//! make loom
 //! ```
 
 use loom::sync::Arc;
