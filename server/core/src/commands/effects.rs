@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use ferrokit_lua::LogLevel;
-use ferrokit_protocol::OwnedCommand;
 
 use super::services::Services;
 use super::session::Session;
@@ -15,8 +14,8 @@ use crate::statistics::TimedCalls;
 
 /// Numbers are those of commands in the registry.
 pub enum Effect {
-    /// A script's command has run. Its request is kept if it was slow.
-    Ran(TimedCalls, Option<OwnedCommand>),
+    /// A script's command has run. If it was slow, it has the arguments that the slow log shows.
+    Ran(TimedCalls, Option<Vec<Vec<u8>>>),
     /// A handler has refused its command with this error.
     Failed(u16, Cow<'static, str>),
     /// A request was refused before it ran.
@@ -30,11 +29,11 @@ impl Effect {
     pub fn apply(self, services: &Services, session: &Session) {
         let stats = &services.statistics.workers[session.worker];
         match self {
-            Self::Ran(taken, request) => {
+            Self::Ran(taken, shown) => {
                 stats.commands.add(1);
                 metering::count(services, session, taken);
-                if let Some(request) = request {
-                    metering::note_slow(services, session, taken, request.as_command());
+                if let Some(arguments) = shown {
+                    metering::note_shown(services, session, taken, arguments);
                 }
             }
             Self::Failed(number, text) => {
@@ -59,7 +58,9 @@ impl Effect {
 
     fn bytes(&self) -> usize {
         let held = match self {
-            Self::Ran(_, request) => request.as_ref().map_or(0, OwnedCommand::bytes),
+            Self::Ran(_, shown) => {
+                shown.iter().flatten().map(|it| size_of_val(it) + it.len()).sum()
+            }
             Self::Failed(_, text) | Self::Rejected(_, text, None) => text.len(),
             Self::Rejected(_, text, Some(denial)) => text.len() + denial.object.len(),
             // A script that runs such a command locks all keys, and so holds nothing back.

@@ -94,7 +94,8 @@ fn end_timed(cx: &mut Context<'_>, time: Duration) {
     match cx.origin {
         Origin::Script(_) => {
             cx.stats().of(taken.number).in_scripts.set(taken);
-            cx.record(Effect::Ran(taken, is_slow.then(|| cx.args.to_owned())));
+            let shown = is_slow.then(|| shown_arguments(cx.session, cx.entry, cx.args));
+            cx.record(Effect::Ran(taken, shown));
         }
         // It was counted at its first run.
         Origin::Retry if is_slow => note(cx.services, cx.session, taken, Some(cx.args)),
@@ -188,6 +189,28 @@ fn is_slow(services: &Services, time: Duration) -> bool {
 #[cold]
 fn note(services: &Services, session: &Session, taken: TimedCalls, args: Option<Command<'_>>) {
     let entry = services.registry.by_number(taken.number);
+    let arguments = match args {
+        Some(args) => shown_arguments(session, entry, args),
+        None => vec![entry.name.as_bytes().to_vec()],
+    };
+    note_shown(services, session, taken, arguments);
+}
+
+/// The arguments as the slow log has them. They are short, however long the request is.
+#[cold]
+fn shown_arguments(session: &Session, entry: &CommandEntry, args: Command<'_>) -> Vec<Vec<u8>> {
+    slow_log::shown(args, redaction::hidden(session, entry, args))
+}
+
+/// Like [`note`], with the [shown arguments](shown_arguments).
+#[cold]
+pub(super) fn note_shown(
+    services: &Services,
+    session: &Session,
+    taken: TimedCalls,
+    arguments: Vec<Vec<u8>>,
+) {
+    let entry = services.registry.by_number(taken.number);
     let at_secs = services.host.env.clock.now().0 / 1000;
     let micros = u64::try_from(taken.time.as_micros()).unwrap_or(u64::MAX);
     let threshold = services.settings.latency_monitor_threshold.get_unsigned();
@@ -202,10 +225,6 @@ fn note(services: &Services, session: &Session, taken: TimedCalls, args: Option<
         && !entry.flags.contains(Flags::SKIP_SLOWLOG)
         && (!entry.flags.contains(Flags::BLOCKING) || session.blocked.is_none());
     if is_logged {
-        let arguments = match args {
-            Some(args) => slow_log::shown(args, redaction::hidden(session, entry, args)),
-            None => vec![entry.name.as_bytes().to_vec()],
-        };
         let command = SlowCommand {
             id: 0,
             at_secs,
