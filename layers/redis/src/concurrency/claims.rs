@@ -19,7 +19,7 @@ use ferrokit_primitives::compiled_once;
 use super::key_name::KeyName;
 use super::named_locks::{ClaimId, Obstacle, Part, Patience};
 use super::pace::give_way;
-use super::stripes::{STRIPES, Stripe, Stripes};
+use super::stripes::{STRIPES, Stripe, Stripes, Turn};
 
 /// How many times a claim gives way to older ones.
 const TURNS_GIVEN: usize = 64;
@@ -113,10 +113,14 @@ impl Stripes {
                 Claim { all: self, id: UNANNOUNCED, keys, is_held: false, is_wanting: false };
             let mut turns_left = TURNS_GIVEN;
             let mut waits = 0;
+            let mut ticket = None;
+            let mut turn = None;
             let is_quiet = loop {
                 let patience =
                     if turns_left > 0 { Patience::GivesWay } else { Patience::GoesAhead };
-                match claim.try_take(patience) {
+                let taken = claim.try_take(patience);
+                drop(turn.take());
+                match taken {
                     Ok(is_quiet) => break is_quiet,
                     Err((_, Obstacle::Wanted)) => {
                         turns_left -= 1;
@@ -127,7 +131,7 @@ impl Stripes {
                             claim.want();
                         }
                         waits += 1;
-                        claim.released(index).await;
+                        turn = claim.released(index, &mut ticket).await;
                     }
                 }
             };
@@ -158,7 +162,7 @@ impl Stripes {
     }
 }
 
-impl Claim<'_> {
+impl<'s> Claim<'s> {
     /// Whether the claim includes a key.
     pub(crate) fn covers(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
         self.keys.covers(keyspace, key)
@@ -215,10 +219,17 @@ impl Claim<'_> {
         }
     }
 
-    /// Waits until the obstacle in one stripe is gone.
-    async fn released(&self, index: usize) {
-        if let Some((stripe, part)) = self.keys.parts(self.all).nth(index) {
-            poll_fn(|cx| stripe.poll_released(part, self.id, cx)).await;
+    /// Waits until the obstacle in one stripe is gone. The claim keeps its ticket for later waits.
+    async fn released(&self, index: usize, ticket: &mut Option<ClaimId>) -> Option<Turn<'s>> {
+        match self.keys.parts(self.all).nth(index)? {
+            (_, Part::Keys(keys)) if self.all.has_lines => {
+                let ticket = *ticket.get_or_insert_with(|| self.all.next_claim());
+                Some(self.all.stripe(keys.first()?.hash.stripe()).turn(keys, ticket).await)
+            }
+            (stripe, part) => {
+                poll_fn(|cx| stripe.poll_released(part, self.id, cx)).await;
+                None
+            }
         }
     }
 
@@ -248,7 +259,9 @@ impl Drop for Claim<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+    use std::pin::Pin;
+    use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+    use std::task::{Context, Poll, Wake, Waker};
 
     use ferrokit_engine::{Op, block_on};
 
@@ -268,11 +281,104 @@ mod tests {
     /// must finish.
     #[test]
     fn a_claim_holds_its_keys_exclusively() {
+        check_exclusion(&Stripes::new());
+        check_exclusion(&with_lines());
+    }
+
+    fn with_lines() -> Stripes {
+        let mut locks = Stripes::new();
+        locks.has_lines = true;
+        locks
+    }
+
+    #[derive(Default)]
+    struct Woken(AtomicBool);
+
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// A claim that is polled by hand.
+    struct Waiting<'s>(Pin<Box<dyn Future<Output = Claim<'s>> + 's>>, Arc<Woken>);
+
+    impl<'s> Waiting<'s> {
+        fn on(locks: &'s Stripes, keys: &[&[u8]]) -> Self {
+            let mut waiting = Self(Box::pin(locks.claim(claimed(keys))), Arc::default());
+            assert!(waiting.poll().is_none());
+            waiting
+        }
+
+        fn poll(&mut self) -> Option<Claim<'s>> {
+            self.1.0.store(false, Ordering::Relaxed);
+            let waker = Waker::from(Arc::clone(&self.1));
+            match self.0.as_mut().poll(&mut Context::from_waker(&waker)) {
+                Poll::Ready(claim) => Some(claim),
+                Poll::Pending => None,
+            }
+        }
+
+        fn is_woken(&self) -> bool {
+            self.1.0.load(Ordering::Relaxed)
+        }
+    }
+
+    fn claimed(keys: &[&[u8]]) -> Claimed {
+        Claimed::of(keys.iter().map(|key| KeyName::new(DB0, key)).collect())
+    }
+
+    #[test]
+    fn a_release_wakes_one_claim_of_a_line_and_that_keeps_its_place_if_it_comes_too_late() {
+        let locks = with_lines();
+        let holder = locks.claim_at_once(claimed(&[b"key"])).unwrap();
+        let [mut first, second] = [(); 2].map(|()| Waiting::on(&locks, &[b"key"]));
+        drop(holder);
+        assert!(first.is_woken() && !second.is_woken());
+        let quicker = locks.claim_at_once(claimed(&[b"key"])).unwrap();
+        assert!(first.poll().is_none());
+        drop(quicker);
+        assert!(first.is_woken() && !second.is_woken());
+        let claim = first.poll().unwrap();
+        assert!(!second.is_woken());
+        drop(claim);
+        assert!(second.is_woken());
+    }
+
+    #[test]
+    fn a_woken_claim_that_does_not_take_its_key_wakes_the_next() {
+        let keys = neighbours(12);
+        // The other key lies in the same stripe, or in another one.
+        for other in &keys[1..] {
+            let locks = with_lines();
+            let key = &keys[0][..];
+            let holder = locks.claim_at_once(claimed(&[key])).unwrap();
+            let dropped = Waiting::on(&locks, &[key]);
+            let mut blocked = Waiting::on(&locks, &[key, other]);
+            let mut last = Waiting::on(&locks, &[key]);
+            let _of_other = locks.claim_at_once(claimed(&[other])).unwrap();
+            drop(holder);
+            assert!(dropped.is_woken());
+            drop(dropped);
+            assert!(blocked.is_woken() && blocked.poll().is_none());
+            assert!(last.is_woken() && last.poll().is_some());
+        }
+    }
+
+    #[test]
+    fn without_lines_a_claim_that_is_not_polled_holds_up_no_other() {
+        let locks = Stripes::new();
+        let holder = locks.claim_at_once(claimed(&[b"key"])).unwrap();
+        let waiting = [(); 2].map(|()| Waiting::on(&locks, &[b"key"]));
+        drop(holder);
+        assert!(waiting.iter().all(Waiting::is_woken));
+    }
+
+    fn check_exclusion(locks: &Stripes) {
         const WRITERS: i64 = 1;
         const CLAIM: i64 = 1 << 32;
         let keys = neighbours(8);
         let keys = &keys;
-        let locks = &Stripes::new();
         let users: &Vec<AtomicI64> = &keys.iter().map(|_| AtomicI64::new(0)).collect();
         let claims = &AtomicUsize::new(0);
         let steps = ferrokit_testing::effort(2000, 20_000);
@@ -320,8 +426,7 @@ mod tests {
                         if chance & 0x3000 == 0 {
                             // Drops the claim after one or two polls.
                             let mut given_up = std::pin::pin!(claim(chance));
-                            let waker = std::task::Waker::noop();
-                            let mut cx = std::task::Context::from_waker(waker);
+                            let mut cx = Context::from_waker(Waker::noop());
                             let _either = given_up.as_mut().poll(&mut cx);
                         } else if chance & 0x3000 == 0x1000 {
                             block_on(claim(chance));

@@ -31,6 +31,17 @@ thread_local! {
     static WORK_LEFT: Cell<i64> = const { Cell::new(WORK_PER_LOOK) };
     /// The work and the start of this turn, as of the last reading of the clock.
     static TURN_SO_FAR: Cell<(i64, Duration)> = const { Cell::new((0, Duration::ZERO)) };
+    /// Whether a turn has [begun](begin_turn) since that reading.
+    static IS_NEW_TURN: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Gives the next command a whole turn. The caller must let other tasks run between its commands.
+///
+/// Otherwise a short command would pause for the work of earlier ones. It may hold keys then, and all
+/// clients that want these would be polled in vain.
+#[inline]
+pub fn begin_turn() {
+    IS_NEW_TURN.set(true);
 }
 
 /// Counts units of work. An operation on a small value, or an entry, is one.
@@ -58,11 +69,11 @@ pub async fn pause(clock: &dyn Clock) {
 
 #[cold]
 fn is_turn_over(clock: &dyn Clock) -> bool {
-    let (done, began) = TURN_SO_FAR.get();
-    let done = done + WORK_PER_LOOK - WORK_LEFT.get();
     let now = clock.monotonic();
+    let (done, began) = if IS_NEW_TURN.take() { (0, now) } else { TURN_SO_FAR.get() };
+    let done = done + WORK_PER_LOOK - WORK_LEFT.get();
     WORK_LEFT.set(WORK_PER_LOOK);
-    // If the thread slept since the last reading, this pause is unnecessary but harmless.
+    // If the thread slept since the last reading, this pause is unnecessary.
     let is_over = done >= TURN_WORK || now.saturating_sub(began) >= TURN;
     TURN_SO_FAR.set(if is_over { (0, now) } else { (done, began) });
     is_over
@@ -96,6 +107,29 @@ mod tests {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    /// Returns how many of so many operations pause.
+    fn pauses_in(operations: usize, clock: &dyn Clock) -> usize {
+        let waker = Waker::from(Arc::new(Wakes(AtomicUsize::new(0))));
+        let pauses =
+            |_: &usize| pin!(pause(clock)).poll(&mut Context::from_waker(&waker)).is_pending();
+        (0..operations).filter(pauses).count()
+    }
+
+    #[test]
+    fn only_a_command_that_takes_a_whole_turn_pauses() {
+        let machine = ferrokit_storage::sim::SimMachine::new(1);
+        let clock = machine.host().env.clock;
+        for _ in 0..100 {
+            machine.clock().advance(2 * TURN);
+            begin_turn();
+            assert_eq!(pauses_in(100, &*clock), 0);
+        }
+        machine.clock().advance(2 * TURN);
+        assert_eq!(pauses_in(100, &*clock), 1);
+        begin_turn();
+        assert_eq!(pauses_in(TURN_WORK as usize + 100, &*clock), 1);
     }
 
     #[test]

@@ -45,6 +45,15 @@ impl Locks {
 }
 
 impl Store {
+    /// This store, but commands that wait for one key are woken one at a time, and not all at each
+    /// release. The caller must then poll or drop every command that is woken, because the others
+    /// wait for that.
+    #[must_use]
+    pub fn with_waiting_lines(mut self) -> Self {
+        self.locks.stripes.has_lines = true;
+        self
+    }
+
     #[inline]
     pub(crate) fn stripes(&self) -> &Stripes {
         &self.locks.stripes

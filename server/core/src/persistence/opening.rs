@@ -64,7 +64,7 @@ pub(super) fn new_store(engine: Arc<dyn KvEngine>, host: &Host, settings: &Setti
     let databases = u32::try_from(settings.databases.get()).unwrap_or(1);
     let store = Store::new(engine, &host.env).limited_to(databases).with_paged_strings();
     // The limit is set with `maxmemory`.
-    store.with_resident_pages(0)
+    store.with_resident_pages(0).with_waiting_lines()
 }
 
 impl Persistence {

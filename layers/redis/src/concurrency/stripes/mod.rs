@@ -24,18 +24,21 @@
 //! The mutex `state` of one stripe. No other lock is taken under it, and it is never held across an
 //! await.
 
+mod waiters;
 mod writes;
 
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 
 use ferrokit_engine::KeyspaceId;
 use ferrokit_primitives::{lock, prefetch};
 use smallvec::SmallVec;
 
+pub(crate) use self::waiters::Turn;
+use self::waiters::Waiters;
 pub(crate) use self::writes::{BatchWrite, KeyWrite};
 use super::key_name::{KeyHash, KeyName};
 use super::named_locks::{ClaimId, NamedLocks, Obstacle, Part, Patience, UnnamedWrites};
@@ -81,27 +84,6 @@ struct StripeState {
     watched: Option<Box<WatchedKeys>>,
 }
 
-/// Claims and writes that wait for locks of one stripe, in the order of their arrival.
-#[derive(Default)]
-#[expect(clippy::box_collection, reason = "a stripe should be small")]
-struct Waiters(Option<Box<Vec<Waker>>>);
-
-impl Waiters {
-    fn add(&mut self, cx: &Context<'_>) {
-        let wakers = self.0.get_or_insert_default();
-        if !wakers.iter().any(|waker| waker.will_wake(cx.waker())) {
-            wakers.push(cx.waker().clone());
-        }
-    }
-
-    #[inline]
-    fn wake(self) {
-        if let Some(wakers) = self.0 {
-            wakers.into_iter().for_each(Waker::wake);
-        }
-    }
-}
-
 #[derive(Default)]
 #[repr(align(128))]
 pub(crate) struct Stripe {
@@ -116,12 +98,14 @@ const _: () = assert!(size_of::<Stripe>() == 128 || !cfg!(target_os = "linux"));
 pub(crate) struct Stripes {
     stripes: Arc<[Stripe]>,
     last_claim: AtomicU64,
+    /// Whether claims [wait in line](waiters).
+    pub(crate) has_lines: bool,
 }
 
 impl Stripes {
     pub(crate) fn new() -> Self {
         let stripes = (0..STRIPES).map(|_| Stripe::default()).collect();
-        Self { stripes, last_claim: AtomicU64::new(0) }
+        Self { stripes, last_claim: AtomicU64::new(0), has_lines: false }
     }
 
     /// The number for a new claim.
@@ -412,7 +396,8 @@ impl Stripe {
             if !state.locks.are_held() {
                 self.word.fetch_and(!HELD, Ordering::AcqRel);
             }
-            std::mem::take(&mut state.waiters)
+            let StripeState { locks, waiters, .. } = &mut *state;
+            waiters.take_released(locks)
         };
         waiters.wake();
     }
@@ -445,7 +430,7 @@ impl Stripe {
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::AtomicUsize;
-    use std::task::Wake;
+    use std::task::{Wake, Waker};
 
     use super::*;
 

@@ -334,6 +334,7 @@ impl<'b> Batch<'b> {
         };
         let caller =
             Caller { services, session: self.session, tally: &mut self.tally, reply, scratch };
+        ferrokit_redis::pace::begin_turn();
         caller.execute(lookup, request, sharing).await;
         drop(read);
         self.has_pushes |= self.session.has_pushed;

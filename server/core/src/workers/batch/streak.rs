@@ -62,6 +62,7 @@ impl<'b> Batch<'b> {
             let caller =
                 Caller { services, session: self.session, tally: &mut self.tally, reply, scratch };
             let Some(admitted) = caller.admit(entry, args) else { break };
+            ferrokit_redis::pace::begin_turn();
             commands::invoke(&mut caller.into_client_context(entry, args, sharing), admitted).await;
             drop((heat, read));
             count += 1;
