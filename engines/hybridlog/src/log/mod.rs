@@ -105,6 +105,7 @@ pub(crate) struct RecordLog {
     free: Mutex<Vec<u64>>,
     /// Whether each frame has memory of the system. A free one keeps it until it is given back.
     are_resident: Box<[std::sync::atomic::AtomicBool]>,
+    resident_frames: std::sync::atomic::AtomicUsize,
     pub(crate) expiries: ExpiryIndex,
     epochs: Arc<Epochs>,
 }
@@ -163,6 +164,7 @@ impl RecordLog {
             free_count: CachePadded(AtomicU64::new((free.len() - lendable) as u64)),
             free: Mutex::new(free),
             are_resident: (0..all).map(|frame| (frame < used).into()).collect(),
+            resident_frames: used.into(),
             expiries: ExpiryIndex::new(all, page_words_log2)
                 .map_err(|error| no_memory().with_source(error))?,
             epochs,
@@ -206,7 +208,7 @@ impl RecordLog {
 
     /// Returns the number of frames that take memory.
     pub(crate) fn resident_frames(&self) -> usize {
-        self.are_resident.iter().filter(|is_resident| is_resident.load(Ordering::Relaxed)).count()
+        self.resident_frames.load(Ordering::Relaxed)
     }
 
     /// Returns the number of frames that are not withheld.
@@ -249,7 +251,9 @@ impl RecordLog {
     fn give_back(&self, frame: u64) {
         let start = (frame as usize) << self.page_words_log2;
         self.words.give_back(start..start + self.page_words());
-        self.are_resident[frame as usize].store(false, Ordering::Relaxed);
+        if self.are_resident[frame as usize].swap(false, Ordering::Relaxed) {
+            self.resident_frames.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 
     fn count_free(&self, free: &[u64]) {
@@ -412,7 +416,9 @@ impl RecordLog {
         }
         let Some(frame) = free.pop() else { return no_frames() };
         self.count_free(&free);
-        self.are_resident[frame as usize].store(true, Ordering::Relaxed);
+        if !self.are_resident[frame as usize].swap(true, Ordering::Relaxed) {
+            self.resident_frames.fetch_add(1, Ordering::Relaxed);
+        }
         let state = self.page(page);
         state.frame.store(frame, Ordering::Release);
         state.dead_words.store(0, Ordering::Relaxed);

@@ -30,25 +30,34 @@ const fn longest_of(bucket: usize) -> u64 {
     ((PER_OCTAVE + in_octave + 1) << (octave - 7)) - 1
 }
 
+/// The buckets that a reader passes at once if they are empty, as most are.
+const GROUP_BUCKETS: usize = BUCKETS.div_ceil(u64::BITS as usize);
+
 /// Counted times. One thread counts, any thread reads.
-pub(crate) struct Histogram(Box<[AtomicU64]>);
+pub(crate) struct Histogram {
+    counts: Box<[AtomicU64]>,
+    /// A bit for each group of buckets that has ever counted a time.
+    used_groups: AtomicU64,
+}
 
 impl Default for Histogram {
     fn default() -> Self {
-        Self((0..BUCKETS).map(|_| AtomicU64::new(0)).collect())
+        let counts = (0..BUCKETS).map(|_| AtomicU64::new(0)).collect();
+        Self { counts, used_groups: AtomicU64::new(0) }
     }
 }
 
 impl Histogram {
     #[inline]
     pub(crate) fn count(&self, nanos: u64, times: u64) {
-        if let Some(bucket) = self.0.get(bucket_of(nanos)) {
-            bucket.fetch_add(times, Ordering::Relaxed);
+        let bucket = bucket_of(nanos);
+        if self.counts[bucket].fetch_add(times, Ordering::Relaxed) == 0 {
+            self.used_groups.fetch_or(1 << (bucket / GROUP_BUCKETS), Ordering::Relaxed);
         }
     }
 
     pub(crate) fn clear(&self) {
-        self.0.iter().for_each(|bucket| bucket.store(0, Ordering::Relaxed));
+        self.counts.iter().for_each(|bucket| bucket.store(0, Ordering::Relaxed));
     }
 }
 
@@ -57,16 +66,27 @@ impl Histogram {
 pub(crate) struct Distribution {
     /// The counts by bucket; empty while there are none.
     counts: Vec<u64>,
+    /// The sum of each group of them.
+    group_totals: Vec<u64>,
     total: u64,
 }
 
 impl Distribution {
     pub(crate) fn add(&mut self, histogram: &Histogram) {
         self.counts.resize(BUCKETS, 0);
-        for (count, bucket) in self.counts.iter_mut().zip(&histogram.0) {
-            let counted = bucket.load(Ordering::Relaxed);
-            *count += counted;
-            self.total += counted;
+        self.group_totals.resize(BUCKETS.div_ceil(GROUP_BUCKETS), 0);
+        let used_groups = histogram.used_groups.load(Ordering::Relaxed);
+        let sums = self.counts.chunks_mut(GROUP_BUCKETS);
+        let groups = sums.zip(histogram.counts.chunks(GROUP_BUCKETS)).enumerate();
+        for (group, (sums, buckets)) in groups.filter(|(group, _)| used_groups >> group & 1 == 1) {
+            let mut total = 0;
+            for (sum, bucket) in sums.iter_mut().zip(buckets) {
+                let counted = bucket.load(Ordering::Relaxed);
+                *sum += counted;
+                total += counted;
+            }
+            self.group_totals[group] += total;
+            self.total += total;
         }
     }
 
@@ -76,15 +96,16 @@ impl Distribution {
 
     /// The time in nanoseconds that `percent` of all did not exceed.
     pub(crate) fn percentile(&self, percent: f64) -> u64 {
-        let wanted = ((percent / 100.0 * self.total as f64) + 0.5) as u64;
-        let mut counted = 0;
-        for (bucket, count) in self.counts.iter().enumerate() {
-            counted += count;
-            if counted >= wanted.max(1) {
-                return longest_of(bucket);
-            }
-        }
-        0
+        let mut left = (((percent / 100.0 * self.total as f64) + 0.5) as u64).max(1);
+        let mut is_reached_in = |count: &u64| {
+            let is_reached = *count >= left;
+            left -= if is_reached { 0 } else { *count };
+            is_reached
+        };
+        let Some(group) = self.group_totals.iter().position(&mut is_reached_in) else { return 0 };
+        let first = group * GROUP_BUCKETS;
+        let bucket = self.counts[first..].iter().position(is_reached_in);
+        bucket.map_or(0, |bucket| longest_of(first + bucket))
     }
 
     /// Cumulative counts for times that double from a microsecond on, as pairs of microseconds and

@@ -104,7 +104,7 @@ pub(super) fn engine(cx: &Context<'_>, out: &mut Text) {
     }
     let stats = engine.stats();
     for stat in stats.iter() {
-        out.field(&format!("engine_{}", stat.name), stat.value);
+        out.prefixed_field("engine_", stat.name, stat.value);
     }
     if let Some(damage) = stats.label(LAST_DAMAGE) {
         out.field("engine_last_damage", damage.replace(['\r', '\n'], " "));

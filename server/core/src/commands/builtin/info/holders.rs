@@ -24,7 +24,7 @@ pub(super) fn write(
     let holders = holders(server, process, allocator);
     out.field("mem_held", holders.values().sum::<u64>());
     for (name, bytes) in holders {
-        out.field(&format!("{HOLDER_PREFIX}{name}"), bytes);
+        out.prefixed_field(HOLDER_PREFIX, name, bytes);
     }
 }
 

@@ -156,7 +156,13 @@ impl Text {
     }
 
     pub fn field(&mut self, name: &str, value: impl Display) {
-        let _ = write!(self.0, "{name}:{value}\r\n");
+        self.prefixed_field("", name, value);
+    }
+
+    fn prefixed_field(&mut self, prefix: &str, name: &str, value: impl Display) {
+        self.0.extend([prefix, name, ":"]);
+        let _ = write!(self.0, "{value}");
+        self.0.push_str("\r\n");
     }
 
     /// A number of bytes, and the same in readable form.

@@ -1,5 +1,8 @@
 //! INFO about the process: server, clients, memory, processor.
 
+use std::path::PathBuf;
+use std::sync::LazyLock;
+
 use ferrokit_service::systemd::SOCKET_VARIABLE;
 use ferrokit_work::Purpose;
 
@@ -12,11 +15,13 @@ use crate::network::reactor::Reactor;
 use crate::system::allocator;
 use crate::system::process::{ProcessMemory, ProcessTime, system_memory_bytes};
 
+static EXECUTABLE: LazyLock<PathBuf> =
+    LazyLock::new(|| std::env::current_exe().unwrap_or_default());
+
 pub(super) fn server(cx: &Context<'_>, out: &mut Text) {
     let services = cx.services;
     let uptime = cx.services.instance.uptime();
     let is_supervised = std::env::var_os(SOCKET_VARIABLE).is_some();
-    let executable = std::env::current_exe().unwrap_or_default();
     out.section("Server");
     out.field("redis_version", REDIS_VERSION);
     out.field("redis_git_sha1", "00000000");
@@ -43,7 +48,7 @@ pub(super) fn server(cx: &Context<'_>, out: &mut Text) {
     out.field("hz", 10);
     out.field("configured_hz", 10);
     out.field("lru_clock", (services.host.env.clock.now().0 / 1000) & 0x00FF_FFFF);
-    out.field("executable", executable.display());
+    out.field("executable", EXECUTABLE.display());
     out.field("config_file", services.settings.file().unwrap_or_default());
     out.field("io_threads_active", u8::from(services.listening.workers() > 1));
 }
@@ -135,7 +140,7 @@ fn requests(cx: &Context<'_>, out: &mut Text) {
     let pool = &cx.services.request_memory;
     out.field("mem_requests", pool.reserved());
     for purpose in Purpose::ALL {
-        out.field(&format!("mem_requests_{}", purpose.name()), pool.reserved_for(*purpose));
+        out.prefixed_field("mem_requests_", purpose.name(), pool.reserved_for(*purpose));
     }
     out.field("mem_requests_peak", pool.peak());
     out.field("mem_requests_max", pool.limit().unwrap_or(0));

@@ -88,7 +88,7 @@ pub(super) fn stats(cx: &Context<'_>, out: &mut Text) {
             Reason::Database => "db",
             _ => reason.name(),
         };
-        out.field(&format!("acl_access_denied_{name}"), count);
+        out.prefixed_field("acl_access_denied_", name, count);
     }
     out.field("total_turn_cpu_usec", sum(cx, |it| &it.slice_micros));
     let slices = cx.services.statistics.workers.iter().map(|it| it.longest_slice_micros.get());
@@ -102,17 +102,18 @@ pub(super) fn commands(cx: &Context<'_>, out: &mut Text) {
     out.section("Commandstats");
     for entry in cx.services.registry.entries() {
         let of_workers = || cx.services.statistics.workers.iter().map(|it| it.of(entry.number));
+        if of_workers().all(|it| it.calls.get() | it.rejected.get() | it.failed.get() == 0) {
+            continue;
+        }
         let calls: u64 = of_workers().map(|it| it.calls.get()).sum();
         let nanos: u64 = of_workers().map(|it| it.nanos.get()).sum();
         let rejected: u64 = of_workers().map(|it| it.rejected.get()).sum();
         let failed: u64 = of_workers().map(|it| it.failed.get()).sum();
-        if calls + rejected + failed == 0 {
-            continue;
-        }
         let micros = nanos / 1000;
         let per_call = if calls == 0 { 0.0 } else { micros as f64 / calls as f64 };
-        out.field(
-            &format!("cmdstat_{}", entry.name),
+        out.prefixed_field(
+            "cmdstat_",
+            entry.name,
             format_args!(
                 "calls={calls},usec={micros},usec_per_call={per_call:.2},\
                  rejected_calls={rejected},failed_calls={failed}"
@@ -151,6 +152,6 @@ pub(super) fn latencies(cx: &Context<'_>, out: &mut Text) {
                 format!("p{percent}={micros:.3}")
             })
             .collect();
-        out.field(&format!("latency_percentiles_usec_{}", entry.name), figures.join(","));
+        out.prefixed_field("latency_percentiles_usec_", entry.name, figures.join(","));
     }
 }
