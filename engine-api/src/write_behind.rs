@@ -30,14 +30,18 @@ pub trait BehindCache: Send + Sync {
     /// Visits the keys of all unstored values.
     fn visit_keys(&self, visit: &mut dyn FnMut(&[u8]));
 
-    /// The engine's record has this version now. A later one stays unstored.
-    fn note_stored(&self, key: &[u8], version: u64);
+    /// The engine's record has this version now, of `len` bytes. A later one stays unstored.
+    fn note_stored(&self, key: &[u8], version: u64, len: usize);
 
     /// The keyspace was cleared, so no value is unstored.
     fn note_cleared(&self);
 
     /// The length of all unstored values, and of their keys.
     fn bytes(&self) -> u64;
+
+    /// The length of all unstored values, less that of the engine's records of them. It is part of
+    /// the engine's [usage](crate::Inventory::usage).
+    fn growth(&self) -> i64;
 }
 
 /// Logs edits without applying them. See the [module](self).

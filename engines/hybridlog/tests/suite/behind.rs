@@ -51,7 +51,7 @@ impl BehindCache for Cache {
         keys.iter().for_each(|key| visit(key));
     }
 
-    fn note_stored(&self, key: &[u8], version: u64) {
+    fn note_stored(&self, key: &[u8], version: u64, _: usize) {
         let mut unstored = lock(&self.unstored);
         if unstored.get(key).is_some_and(|(_, newest)| *newest == version) {
             unstored.remove(key);
@@ -65,6 +65,11 @@ impl BehindCache for Cache {
     fn bytes(&self) -> u64 {
         // No test has a longer entry.
         (lock(&self.unstored).len() * (VALUE_BYTES + 1)) as u64
+    }
+
+    /// These tests set no data limit.
+    fn growth(&self) -> i64 {
+        0
     }
 }
 

@@ -298,7 +298,7 @@ pub(crate) async fn add_all(set: &mut Collection<'_>, members: &[&[u8]]) -> Resu
                 || number.is_none() && store.exceeds(EncodingLimit::SetValue, member.len());
             set.set_encoding(if is_large { Encoding::Large } else { small });
             if set.encoding() == Encoding::Intset {
-                MEMBERS.insert_sorted(set, member, |other| parse_integer(other) > number);
+                MEMBERS.insert_sorted(set, member, |other| is_greater_integer(other, member));
                 set.describe("sadd", &[], &[Item::Added(member)]);
                 continue;
             }
@@ -312,6 +312,18 @@ pub(crate) async fn add_all(set: &mut Collection<'_>, members: &[&[u8]]) -> Resu
     // A member that was there may have changed the encoding.
     set.describe_nothing();
     Ok(MEMBERS.len(set) - before)
+}
+
+/// Compares two texts that [`parse_integer`] accepts, without parsing them.
+#[inline]
+fn is_greater_integer(a: &[u8], b: &[u8]) -> bool {
+    let is_above = |a: &[u8], b: &[u8]| a.len() > b.len() || a.len() == b.len() && a.iter().gt(b);
+    match (a, b) {
+        ([b'-', ..], [b'-', ..]) => is_above(b, a),
+        ([b'-', ..], _) => false,
+        (_, [b'-', ..]) => true,
+        _ => is_above(a, b),
+    }
 }
 
 /// Removes a member, and returns whether it existed.
@@ -330,4 +342,16 @@ async fn commit(set: &mut Collection<'_>, event: &'static str, affected: usize) 
         set.notify(Event::new(EventClass::SET, event));
     }
     set.commit().await.map(|()| affected)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn integers_compare_as_their_numbers() {
+        let numbers = [i64::MIN, -100, -99, -21, -12, -1, 0, 1, 9, 10, 12, 21, 100, i64::MAX];
+        for (a, b) in numbers.iter().flat_map(|a| numbers.iter().map(move |b| (a, b))) {
+            let [text_a, text_b] = [a, b].map(|it| it.to_string().into_bytes());
+            assert_eq!(super::is_greater_integer(&text_a, &text_b), a > b, "{a} and {b}");
+        }
+    }
 }

@@ -39,6 +39,7 @@ pub use self::combined_puts::{COMBINED_BYTES_MAX, COMBINED_PUTS_MAX};
 pub(crate) use self::intent::{Counting, Intent};
 pub use self::listing::Listing;
 pub(crate) use self::paged::PART_BYTES_MAX;
+pub(crate) use self::plain_puts::PUTS_OF_COMMAND_MAX;
 pub use self::plain_puts::{PLAIN_BYTES_MAX, PLAIN_PUTS_MAX, PlainPut};
 pub(crate) use self::read::whole;
 pub use self::read::{KeyInfo, ManyVisitor};

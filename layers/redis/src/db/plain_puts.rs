@@ -22,8 +22,10 @@ use crate::listeners::events::{Event, EventClass, Interest};
 use crate::store::Store;
 use crate::write_path::{Batch, Record};
 
-/// The most puts that are written together. Their batch does not pause.
+/// The most puts of several commands that are written together.
 pub const PLAIN_PUTS_MAX: usize = 64;
+/// The same for one command, which would otherwise lock each of its keys. Their batch does not pause.
+pub(crate) const PUTS_OF_COMMAND_MAX: usize = 256;
 /// The most bytes of their keys and values. So no string needs a page.
 pub const PLAIN_BYTES_MAX: usize = 80 << 10;
 const _: () = assert!(PLAIN_BYTES_MAX < INLINE_BYTES_MAX);
@@ -208,7 +210,7 @@ impl<'s> Db<'s> {
         let store = self.store;
         let limits = store.engine().capabilities();
         let bytes: usize = puts.iter().map(|put| put.key.len() + put.value.len()).sum();
-        let is_small = puts.len() <= PLAIN_PUTS_MAX.min(limits.max_batch_ops)
+        let is_small = puts.len() <= PUTS_OF_COMMAND_MAX.min(limits.max_batch_ops)
             && bytes <= PLAIN_BYTES_MAX
             // Each value may gain a mark.
             && bytes + puts.len() <= limits.max_batch_bytes;

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use ferrokit_engine::{Edit, Splices};
+use ferrokit_engine::{Edit, Splice, Splices};
 
 /// The buffer of a longer page is not used again.
 pub(super) const KEPT_PAGE_BYTES_MAX: usize = 8 << 10;
@@ -41,6 +41,15 @@ pub(crate) struct Trace {
     pub(crate) is_searched: bool,
     /// The offset of the element of a table that was found last, or 0.
     pub(crate) found_at: u32,
+    /// It outlasts the splices behind it.
+    pub(crate) finger: Finger,
+}
+
+/// An element of a leaf, from which the search for a later key can begin.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Finger {
+    pub(crate) offset: u16,
+    pub(crate) index: u16,
 }
 
 impl Buffer {
@@ -71,10 +80,22 @@ impl Buffer {
         (is_edit && splices.as_bytes().len() < self.bytes.len()).then_some(splices)
     }
 
+    /// The length of the stored value, if the bytes follow from it by their [splices](Self::splices).
+    #[inline]
+    pub(super) fn len_before_splices(&self) -> usize {
+        let splices = self.edit.splices().iter();
+        let grown_by = |splice: Splice<'_>| splice.inserted.len().wrapping_sub(splice.removed);
+        splices.map(grown_by).fold(self.bytes.len(), usize::wrapping_sub)
+    }
+
     /// Replaces a range. Only the bytes that differ enter the edit, if the length stays or a long
     /// range grows or shrinks in one place.
     pub(crate) fn splice(&mut self, range: Range<usize>, inserted: &[u8]) {
+        let finger = self.trace.finger;
         self.forget_searches();
+        if usize::from(finger.offset) <= range.start {
+            self.trace.finger = finger;
+        }
         if range.len() == inserted.len() {
             return self.overwrite(range.start, inserted);
         }
@@ -160,4 +181,21 @@ fn first_difference(old: &[u8], new: &[u8]) -> Option<usize> {
     let words = old.as_chunks::<8>().0.iter().zip(new.as_chunks::<8>().0);
     let equal = 8 * words.take_while(|(old, new)| old == new).count();
     (equal..old.len()).find(|index| old[*index] != new[*index])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_finger_outlasts_only_the_splices_that_leave_the_bytes_before_it() {
+        for (spliced, offset_after) in [(40..40, 40), (40..50, 40), (90..100, 40), (39..39, 0)] {
+            let mut page = Buffer::default();
+            page.reset(&[0; 100], Change::None);
+            page.trace.finger = Finger { offset: 40, index: 4 };
+            page.splice(spliced, b"new");
+            assert_eq!(page.trace.finger.offset, offset_after);
+            assert_eq!(page.len_before_splices(), 100);
+        }
+    }
 }

@@ -12,7 +12,7 @@ use ferrokit_engine::{CommitTicket, EditBatch};
 use ferrokit_work::{Purpose, Reservation};
 
 use super::Description;
-use super::buffer::{Buffer, Change, KEPT_PAGE_BYTES_MAX, Trace};
+use super::buffer::{Buffer, Change, Finger, KEPT_PAGE_BYTES_MAX, Trace};
 use super::resident::Residency;
 use super::size::Size;
 use crate::concurrency::key_name::NameHasher;
@@ -204,6 +204,18 @@ impl Draft {
             Place::Page(index) => {
                 let Buffer { bytes, starts, trace, .. } = &mut self.buffers[index];
                 (bytes, starts, trace)
+            }
+        }
+    }
+
+    /// Returns the bytes of a leaf, and its finger if it is a page.
+    #[inline]
+    pub(crate) fn leaf(&mut self, place: Place) -> (&[u8], Option<&mut Finger>) {
+        match place {
+            Place::Section(_) => (self.bytes(place), None),
+            Place::Page(index) => {
+                let Buffer { bytes, trace, .. } = &mut self.buffers[index];
+                (bytes, Some(&mut trace.finger))
             }
         }
     }

@@ -9,7 +9,7 @@ mod resident;
 mod sharing;
 mod size;
 
-pub(crate) use self::buffer::{Buffer, Change};
+pub(crate) use self::buffer::{Buffer, Change, Finger};
 pub(crate) use self::description::Description;
 pub(crate) use self::draft::{Draft, LentDraft, LentPage, Place, UNCOPIED_BYTES_MIN};
 pub(crate) use self::resident::{Budget, Residency, ResidentPages};

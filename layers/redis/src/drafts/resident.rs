@@ -14,7 +14,7 @@
 
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicIsize, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ferrokit_engine::CommitTicket;
@@ -39,6 +39,7 @@ pub(crate) struct Budget {
     bytes_max: AtomicUsize,
     used_bytes: AtomicUsize,
     unstored_bytes: AtomicUsize,
+    growth: AtomicIsize,
 }
 
 impl Budget {
@@ -59,6 +60,12 @@ impl Budget {
     #[inline]
     pub(crate) fn unstored_bytes(&self) -> usize {
         self.unstored_bytes.load(Ordering::Relaxed)
+    }
+
+    /// By how many bytes the unstored pages are longer than the engine's records of them.
+    #[inline]
+    pub(crate) fn growth(&self) -> isize {
+        self.growth.load(Ordering::Relaxed)
     }
 }
 
@@ -101,6 +108,8 @@ struct State {
 struct Usage {
     bytes: usize,
     unstored_bytes: usize,
+    /// See [`Budget::growth`].
+    growth: isize,
 }
 
 #[derive(Debug, Default)]
@@ -109,14 +118,22 @@ struct Page {
     /// See [`Buffer::starts`].
     starts: Box<[u16]>,
     version: u64,
-    is_unstored: bool,
+    /// The length of the engine's record, while the page is unstored.
+    stored_len: Option<u32>,
 }
 
 impl Page {
     #[inline]
     fn usage(&self) -> Usage {
         let bytes = PAGE_OVERHEAD_BYTES + self.bytes.capacity() + size_of_val(&*self.starts);
-        Usage { bytes, unstored_bytes: if self.is_unstored { bytes } else { 0 } }
+        let Some(stored_len) = self.stored_len else { return Usage { bytes, ..Usage::default() } };
+        let growth = self.bytes.len().cast_signed() - stored_len as isize;
+        Usage { bytes, unstored_bytes: bytes, growth }
+    }
+
+    #[inline]
+    fn is_unstored(&self) -> bool {
+        self.stored_len.is_some()
     }
 
     #[inline]
@@ -141,6 +158,7 @@ impl Usage {
     fn exchange(&mut self, old: Self, new: Self) {
         self.bytes = self.bytes + new.bytes - old.bytes;
         self.unstored_bytes = self.unstored_bytes + new.unstored_bytes - old.unstored_bytes;
+        self.growth += new.growth - old.growth;
     }
 }
 
@@ -156,7 +174,7 @@ impl State {
 
     #[inline]
     fn valid_page(&self, number: PageNumber) -> Option<&Page> {
-        self.pages.get(&number).filter(|page| page.is_unstored || page.version >= self.valid_from)
+        self.pages.get(&number).filter(|page| page.is_unstored() || page.version >= self.valid_from)
     }
 
     #[inline]
@@ -165,7 +183,8 @@ impl State {
         let page = self.pages.entry(number).and_modify(|it| old = Some(it.usage())).or_default();
         page.copy_from(buffer);
         page.version = self.version;
-        page.is_unstored = is_unstored;
+        let stored_len = || page.stored_len.unwrap_or_else(|| buffer.len_before_splices() as u32);
+        page.stored_len = is_unstored.then(stored_len);
         self.usage.exchange(old.unwrap_or_default(), page.usage());
     }
 
@@ -253,7 +272,7 @@ impl ResidentPages {
             return None;
         }
         let state = lock(&self.state);
-        let page = state.pages.get(&number).filter(|page| page.is_unstored && state.id == id)?;
+        let page = state.pages.get(&number).filter(|page| page.is_unstored() && state.id == id)?;
         Some(look(&page.bytes, page.version))
     }
 
@@ -264,15 +283,19 @@ impl ResidentPages {
         }
     }
 
-    /// The engine has this version of a page.
-    pub(crate) fn note_stored(&self, (id, number): (CollectionId, PageNumber), version: u64) {
+    /// The engine has this version of a page, of `len` bytes.
+    pub(crate) fn note_stored(
+        &self,
+        (id, number): (CollectionId, PageNumber),
+        version: u64,
+        len: usize,
+    ) {
         let mut guard = lock(&self.state);
         let state = &mut *guard;
-        let page =
-            state.pages.get_mut(&number).filter(|it| state.id == id && it.version == version);
+        let page = state.pages.get_mut(&number).filter(|it| state.id == id && it.is_unstored());
         if let Some(page) = page {
             let old = page.usage();
-            page.is_unstored = false;
+            page.stored_len = (page.version != version).then_some(len as u32);
             state.usage.exchange(old, page.usage());
         }
         self.publish(guard);
@@ -302,17 +325,25 @@ impl ResidentPages {
         if usage == counted {
             return;
         }
-        let Budget { used_bytes, unstored_bytes, .. } = &*self.budget;
-        used_bytes.fetch_add(usage.bytes.wrapping_sub(counted.bytes), Ordering::Relaxed);
-        let more_unstored = usage.unstored_bytes.wrapping_sub(counted.unstored_bytes);
-        unstored_bytes.fetch_add(more_unstored, Ordering::Relaxed);
+        let Budget { used_bytes, unstored_bytes, growth, .. } = &*self.budget;
+        // Most commits change only the growth, and each addition locks a cache line.
+        if usage.growth != counted.growth {
+            growth.fetch_add(usage.growth - counted.growth, Ordering::Relaxed);
+        }
+        if usage.bytes != counted.bytes {
+            used_bytes.fetch_add(usage.bytes.wrapping_sub(counted.bytes), Ordering::Relaxed);
+        }
+        if usage.unstored_bytes != counted.unstored_bytes {
+            let more_unstored = usage.unstored_bytes.wrapping_sub(counted.unstored_bytes);
+            unstored_bytes.fetch_add(more_unstored, Ordering::Relaxed);
+        }
         let unstored_id = if usage.unstored_bytes > 0 { state.id } else { 0 };
         self.unstored_id.store(unstored_id, Ordering::Release);
     }
 }
 
 fn unstored_pages(state: &State) -> impl Iterator<Item = (CollectionId, PageNumber)> {
-    let unstored = state.pages.iter().filter(|(_, page)| page.is_unstored);
+    let unstored = state.pages.iter().filter(|(_, page)| page.is_unstored());
     unstored.map(|(number, _)| (state.id, *number))
 }
 

@@ -41,7 +41,8 @@ impl Store {
             return of_keys;
         }
         let of_fields = self.expire_fields().await;
-        of_keys.and(of_fields).and(self.reclaim_for_a_while().await)
+        let of_pages = self.store_idle_pages().await;
+        of_keys.and(of_fields).and(of_pages).and(self.reclaim_for_a_while().await)
     }
 
     /// The part of the cycle that removes about `budget` keys by the engine's index. Returns whether

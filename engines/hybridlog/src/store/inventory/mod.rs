@@ -43,7 +43,11 @@ impl Inventory for HybridLogEngine {
     }
 
     fn usage(&self) -> Usage {
-        self.store().census.usage()
+        let Store { census, behind, .. } = self.store();
+        let Usage { entries, bytes } = census.usage();
+        // The census has the lengths of records, and those of unstored values are older.
+        let growth = if census.is_on() { behind.growth() } else { 0 };
+        Usage { entries, bytes: bytes.saturating_add_signed(growth) }
     }
 
     fn walk<'a>(

@@ -95,6 +95,12 @@ impl Behind {
         self.attached.get().map_or(0, |(_, cache)| cache.bytes())
     }
 
+    /// See [`BehindCache::growth`].
+    #[inline]
+    pub(crate) fn growth(&self) -> i64 {
+        self.attached.get().map_or(0, |(_, cache)| cache.growth())
+    }
+
     pub(crate) fn unstored_keys(&self) -> Vec<Vec<u8>> {
         let mut keys = Vec::new();
         if let Some((_, cache)) = self.attached.get() {
@@ -147,8 +153,6 @@ impl Store {
             && disk.journal.core().logs(durability)
             && self.may_log_splices()
             && disk.journal.log().reserve().is_whole()
-            // The census counts the lengths of records.
-            && !self.census.is_on()
     }
 
     /// Reads a key from the cache. `None` if its record is up to date.
@@ -236,7 +240,7 @@ impl Store {
         let target = WriteTarget { journal: None, purpose: Purpose::Removal, ..target };
         journal.core().note_pending(target.name.hash.0, self.ticket_of_unstored());
         self.put_at(&target, NewValue::short(&value, 0))?;
-        cache.note_stored(key, version);
+        cache.note_stored(key, version, value.len());
         self.behind.stored_values.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }

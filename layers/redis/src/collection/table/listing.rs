@@ -14,7 +14,7 @@ use super::outside::resolve;
 use crate::algorithms::sampling::{Draws, Sample};
 use crate::collection::Collection;
 use crate::drafts::Place;
-use crate::layout::element::{Element, element_at, elements};
+use crate::layout::element::{Element, elements};
 use crate::layout::pages::{PageKind, PageNumber};
 
 /// A table that is not empty has an element in a random bucket about one time in five, or more.
@@ -72,12 +72,19 @@ impl Table {
             for step in 0.. {
                 let place = self.bucket(collection, cursor).await?;
                 let mut start = 0;
-                while start < collection.draft.bytes(place).len() {
-                    let (next, element) = match element_at(collection.draft.bytes(place), start) {
-                        // Most elements lie in their bucket, and need no future.
-                        Some((range, element)) if !element.is_outside => (range.end, element),
-                        _ => resolve(collection, place, start, wants_value).await?,
-                    };
+                loop {
+                    // Most elements lie in their bucket, and need no future.
+                    let bytes = collection.draft.bytes(place);
+                    let rest = elements(bytes).starting_at(start);
+                    for (range, element) in rest.take_while(|(_, it)| !it.is_outside) {
+                        visit(element);
+                        start = range.end;
+                        visited += 1;
+                    }
+                    if start >= bytes.len() {
+                        break;
+                    }
+                    let (next, element) = resolve(collection, place, start, wants_value).await?;
                     visit(element);
                     start = next;
                     visited += 1;

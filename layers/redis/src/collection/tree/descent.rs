@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::Tree;
 use crate::collection::Collection;
-use crate::drafts::Place;
+use crate::drafts::{Finger, Place};
 use crate::layout::element::{Element, Encoded, element_at, elements, len_of_first};
 use crate::layout::pages::{PageKind, PageNumber};
 use crate::layout::value::Type;
@@ -266,14 +266,31 @@ impl Leaf {
 
     /// Returns the index and the bytes of a key's element. If there is none, the range is empty and
     /// lies where the key belongs.
-    pub(super) fn find(&self, collection: &Collection<'_>, key: &[u8]) -> (usize, Range<usize>) {
-        let bytes = collection.draft.bytes(self.place);
-        let (start, passed) = pass_lower_elements(bytes, key);
-        for (index, (range, element)) in (passed..).zip(elements(bytes).starting_at(start)) {
+    ///
+    /// Keys with one first word are slow to pass, and are often sought in their order, as the pending
+    /// entries of a stream are. So the search leaves a finger on the last of them.
+    pub(super) fn find(
+        &self,
+        collection: &mut Collection<'_>,
+        key: &[u8],
+    ) -> (usize, Range<usize>) {
+        let (bytes, mut finger) = collection.draft.leaf(self.place);
+        let is_before_key = |finger: &Finger| {
+            let element = || element_at(bytes, finger.offset.into());
+            finger.offset > 0 && element().is_some_and(|(_, it)| compare(it.key, key).is_le())
+        };
+        let from = finger.as_deref().copied().filter(is_before_key).unwrap_or_default();
+        let (passed_bytes, passed) = pass_lower_elements(&bytes[from.offset.into()..], key);
+        let rest = elements(bytes).starting_at(usize::from(from.offset) + passed_bytes);
+        for (index, (range, element)) in (usize::from(from.index) + passed..).zip(rest) {
             match compare(element.key, key) {
                 Ordering::Less => {}
                 Ordering::Equal => return (index, range),
                 Ordering::Greater => return (index, range.start..range.start),
+            }
+            if let (Some(finger), Ok(offset)) = (&mut finger, u16::try_from(range.start)) {
+                // An element has at least two bytes.
+                **finger = Finger { offset, index: index as u16 };
             }
         }
         (self.count, bytes.len()..bytes.len())

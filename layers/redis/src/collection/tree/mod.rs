@@ -49,7 +49,7 @@ impl Tree {
         collection: &'a mut Collection<'_>,
         key: &'a [u8],
     ) -> MaybeReady<'a, (usize, bool)> {
-        let in_leaf = |collection: &Collection<'_>, leaf: &Leaf| {
+        let in_leaf = |collection: &mut Collection<'_>, leaf: &Leaf| {
             let (index, range) = leaf.find(collection, key);
             (leaf.first_rank + index, !range.is_empty())
         };

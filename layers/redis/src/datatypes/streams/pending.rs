@@ -23,8 +23,10 @@ use super::queue::{self, Lane};
 use crate::collection::Collection;
 use crate::layout::stream_id::StreamId;
 
-/// How many pending entries a cursor reads at a time.
-const BATCH: usize = 32;
+/// How many pending entries a cursor reads at a time. Each batch takes three descents, so a long walk
+/// reads as many as it has passed.
+const BATCH_MIN: usize = 32;
+const BATCH_MAX: usize = 512;
 
 /// The last delivery of a pending entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -214,12 +216,13 @@ impl Cursor {
         let Some(first_id) = self.next_id else { return Ok(()) };
         let (start, _) = PENDING.rank(stream, &self.owner.key(&first_id.key())).await?;
         let (end, has_max) = PENDING.rank(stream, &self.owner.key(&StreamId::MAX.key())).await?;
-        let ranks = start..(end + usize::from(has_max)).min(start + BATCH);
+        let count = self.done.clamp(BATCH_MIN, BATCH_MAX);
+        let ranks = start..(end + usize::from(has_max)).min(start + count);
         let batch: Vec<(StreamId, Option<Pending>)> = collect(stream, PENDING, ranks, |it| {
             Some((StreamId::of_key(it.key)?, Pending::decode(it.key, it.value)))
         })
         .await?;
-        self.next_id = batch.get(BATCH - 1).and_then(|(id, _)| id.successor());
+        self.next_id = batch.get(count - 1).and_then(|(id, _)| id.successor());
         self.batch = batch.into_iter();
         Ok(())
     }

@@ -12,7 +12,9 @@ use super::parts::{
 use super::{Edit, Rewrite, SetOptions, StringEntry};
 use crate::algorithms::bits::span_between;
 use crate::algorithms::decimal::{self, Number};
-use crate::db::{Counting, Db, Intent, ManyVisitor, PLAIN_PUTS_MAX, PlainPut, whole};
+use crate::db::{
+    Counting, Db, Intent, ManyVisitor, PLAIN_PUTS_MAX, PUTS_OF_COMMAND_MAX, PlainPut, whole,
+};
 use crate::layout::type_name::KeyType;
 use crate::layout::value::{StringWriter, Value, encode_string};
 use crate::listeners::events::Event;
@@ -394,7 +396,7 @@ impl Db<'_> {
         pairs: &[(&[u8], &[u8])],
         only_if_absent: bool,
     ) -> Result<bool> {
-        if !only_if_absent && pairs.len() <= PLAIN_PUTS_MAX {
+        if !only_if_absent && pairs.len() <= PUTS_OF_COMMAND_MAX {
             let puts = pairs.iter().map(|&(key, value)| PlainPut { key, value, expire_at: None });
             let puts: SmallVec<[_; 8]> = puts.collect();
             if self.try_put_together(&puts).await? {

@@ -1,9 +1,11 @@
 //! [`Residence`]: the [resident pages](ResidentPages) of all latches. It is the engine's cache of
 //! the pages that are [written behind](ferrokit_engine::write_behind).
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{BehindCache, CommitTicket, Op, WriteBehind};
+use ferrokit_primitives::lock;
+use ferrokit_protocol::refusal::Result;
 
 use super::LATCHES;
 use crate::drafts::{Budget, Residency, ResidentPages};
@@ -17,12 +19,16 @@ use crate::store::Store;
 const COLLECTION_SHARE: usize = 3;
 /// The pages that one tick stores, in about a millisecond.
 const STORED_PER_TICK: usize = 512;
+/// The pages for which one expiry cycle waits. Each may take a read of the device.
+const AWAITED_PER_CYCLE: usize = 64;
 
 #[derive(Default)]
 pub(crate) struct Residence {
     latches: Arc<Latches>,
     /// The longest page that the engine lets stay unstored; 0 if it does not write behind.
     unstored_len_max: usize,
+    /// Idle pages that the last tick could not store without a wait.
+    left_to_cycle: Mutex<Vec<(CollectionId, PageNumber)>>,
 }
 
 /// The part that the engine shares.
@@ -63,11 +69,11 @@ impl BehindCache for Latches {
         unstored.for_each(|(id, number)| visit(&number.key(id)));
     }
 
-    fn note_stored(&self, key: &[u8], version: u64) {
+    fn note_stored(&self, key: &[u8], version: u64, len: usize) {
         if let Some(page @ (id, _)) = PageNumber::of_key(key)
             && let Some(pages) = self.of(id)
         {
-            pages.note_stored(page, version);
+            pages.note_stored(page, version, len);
         }
     }
 
@@ -77,6 +83,10 @@ impl BehindCache for Latches {
 
     fn bytes(&self) -> u64 {
         self.budget.unstored_bytes() as u64
+    }
+
+    fn growth(&self) -> i64 {
+        self.budget.growth() as i64
     }
 }
 
@@ -119,7 +129,7 @@ impl Store {
         let latches = Arc::new(Latches { pages, budget });
         let attach = |engine: &dyn WriteBehind| engine.attach(PAGES, Arc::clone(&latches) as _);
         let unstored_len_max = self.write_behind().and_then(attach).unwrap_or(0);
-        self.paging.residence = Residence { latches, unstored_len_max };
+        self.paging.residence = Residence { latches, unstored_len_max, ..Residence::default() };
         self.set_resident_bytes_max(bytes_max);
         self
     }
@@ -155,11 +165,24 @@ impl Store {
             unstored.extend(pages.drop_if_idle(STORED_PER_TICK - unstored.len()));
         }
         let Some(engine) = self.write_behind() else { return };
-        for (id, number) in unstored {
-            // An engine that has to wait, or fails, is asked again at the next tick.
-            if !matches!(engine.store(&number.key(id)), Op::Ready(Ok(()))) {
-                return;
-            }
+        let is_left = |(id, number): &(CollectionId, PageNumber)| {
+            !matches!(engine.store(&number.key(*id)), Op::Ready(Ok(())))
+        };
+        let left = unstored.into_iter().filter(is_left).take(AWAITED_PER_CYCLE).collect();
+        *lock(&self.residence().left_to_cycle) = left;
+    }
+
+    /// Stores the pages that the last tick has left. Under a data limit, the engine reads the records
+    /// that they replace.
+    ///
+    /// # Errors
+    /// The engine's errors. The next tick tries those pages again.
+    pub(crate) async fn store_idle_pages(&self) -> Result<()> {
+        let Some(engine) = self.write_behind() else { return Ok(()) };
+        let left = std::mem::take(&mut *lock(&self.residence().left_to_cycle));
+        for (id, number) in left {
+            engine.store(&number.key(id)).await?;
         }
+        Ok(())
     }
 }

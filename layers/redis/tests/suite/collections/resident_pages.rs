@@ -32,6 +32,21 @@ impl Case {
     fn stat(&self, name: &str) -> u64 {
         self.store.engine().stats().get(name).unwrap()
     }
+
+    /// What a data limit counts.
+    fn counted_bytes(&self) -> u64 {
+        let inventory = self.store.engine().as_inventory().unwrap();
+        while !self.host.wait(inventory.count()).unwrap() {}
+        inventory.usage().bytes
+    }
+
+    /// Ticks and cycles, as in a server without writes.
+    fn stay_idle(&self) {
+        for _ in 0..10 {
+            self.store.tick();
+            self.reclaim().unwrap();
+        }
+    }
 }
 
 /// A set whose pages are all resident.
@@ -218,6 +233,49 @@ fn ticks_store_the_pages_of_a_collection_that_has_become_idle() {
     }
     assert_eq!((case.stat("behind_bytes"), case.store.resident_bytes()), (0, 0));
     assert!(case.contents() == contents);
+}
+
+#[test]
+fn a_data_limit_counts_unstored_pages_as_if_they_were_stored() {
+    println!("seed 5");
+    let case = with_unstored_pages();
+    let mut rolls = rolls(5).filter(|roll| roll % 64 != 0);
+    let mut checks = 0;
+    // The first count meets pages that are unstored already.
+    for _ in 0..12 {
+        let unstored = case.stat("behind_bytes");
+        let counted = case.counted_bytes();
+        case.stay_idle();
+        assert_eq!((case.stat("behind_bytes"), case.counted_bytes()), (0, counted));
+        checks += usize::from(unstored > 0);
+        for roll in rolls.by_ref().take(30) {
+            case.host.settle();
+            _ = case.run(async |db| command(db, roll).await);
+        }
+    }
+    assert!(checks >= 6, "only {checks} rounds have written behind");
+}
+
+#[test]
+fn an_idle_page_is_stored_although_a_data_limit_needs_its_record_from_the_device() {
+    let url = format!("{HYBRIDLOG}&checkpoint=1GiB");
+    let case = Case::with_resident_pages(&url, SimMachine::new(1), BUDGET);
+    case.counted_bytes();
+    for number in 0..600 {
+        case.add_members(number..number + 1).unwrap();
+        case.host.settle();
+    }
+    for key in elements(0..300) {
+        case.run(async |db| db.set_many(&[(&key, &[7; 2000])], false).await).unwrap();
+        case.host.settle();
+    }
+    case.store.tick();
+    case.store.tick();
+    assert!(case.stat("behind_bytes") > 0);
+    let counted = case.counted_bytes();
+    case.stay_idle();
+    assert_eq!((case.stat("behind_bytes"), case.counted_bytes()), (0, counted));
+    assert_eq!(case.add_members(0..600).unwrap(), 0);
 }
 
 #[test]
