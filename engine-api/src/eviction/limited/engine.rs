@@ -332,7 +332,7 @@ impl EditBatches for Limited {
         UpdatedInPlace::NONE
     }
 
-    /// Unstored values would not count against the limit.
+    /// Such a write would go to the inner engine without making room first.
     fn as_write_behind(&self) -> Option<&dyn WriteBehind> {
         None
     }
