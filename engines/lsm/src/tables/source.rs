@@ -18,6 +18,8 @@ use crate::cache::{BlockCache, BlockPosition, Slot};
 /// Files are read in pieces of this size when a table is read from beginning to end, unless a block
 /// is larger.
 const CHUNK_BYTES: u64 = 256 << 10;
+/// A compaction gives a damaged block up for good, so it makes sure.
+const REPEATED_READS_MAX: u32 = 4;
 /// The most blocks that a scan reads ahead.
 const AHEAD_MAX: usize = 64;
 /// The fetches per table that a scan may still need: a block, its neighbours, and the index
@@ -495,18 +497,26 @@ impl LoadedBlocks {
         &self.holes
     }
 
-    /// Reads a block once more, because the fault may have been in the transfer. If it is damaged
-    /// again, returns its substitute.
+    /// Reads a block again, because the fault may have been in the transfer. If it is damaged each
+    /// time, returns its substitute.
     #[cold]
     fn load_again(&mut self, block_ref: &BlockRef<'_>, handle: BlockHandle) -> Result<Vec<u8>> {
         let table = block_ref.table;
-        let stored = table.read(handle.offset, handle.len as usize, ReadMode::Blocking).wait()?;
-        table.decode(handle, &stored).or_else(|error| {
-            match Substitute::of(block_ref, self.passes_damage)? {
-                Some(substitute) => substitute.block(table, error, &mut self.holes),
-                None => Err(error),
+        let mut reads_left = REPEATED_READS_MAX;
+        let error = loop {
+            let stored =
+                table.read(handle.offset, handle.len as usize, ReadMode::Blocking).wait()?;
+            reads_left -= 1;
+            match table.decode(handle, &stored) {
+                Ok(plain) => return Ok(plain),
+                Err(error) if reads_left == 0 => break error,
+                Err(_) => {}
             }
-        })
+        };
+        match Substitute::of(block_ref, self.passes_damage)? {
+            Some(substitute) => substitute.block(table, error, &mut self.holes),
+            None => Err(error),
+        }
     }
 
     fn load(&mut self, block_ref: &BlockRef<'_>, handle: BlockHandle) -> Result<Vec<u8>> {

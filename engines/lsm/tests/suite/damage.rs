@@ -9,7 +9,7 @@ use ferrokit_engine::{
     WriteOptions, skipping_damage,
 };
 use ferrokit_lsm::{LsmConfig, LsmEngine, tools};
-use ferrokit_storage::sim::{CrashMode, SimMachine};
+use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, SimMachine};
 use ferrokit_storage::{Compression, Host, OpenMode};
 
 const KS: KeyspaceId = KeyspaceId::DEFAULT;
@@ -103,6 +103,22 @@ fn with_damaged_value() -> SimMachine {
     let at = bytes.windows(8).position(|it| it == b"new-0100").unwrap();
     overwrite(&machine, &path, at, vec![0]);
     machine
+}
+
+#[test]
+fn a_block_whose_transfer_fails_three_times_is_no_hole() {
+    for skipped in 0..12 {
+        let (machine, ..) = two_tables();
+        let tree = Tree::open(&machine, "data");
+        let first = machine.read_count() + skipped;
+        let flip = FaultKind::FlipBit { byte: Some(20), bit: 1 };
+        let add = |plan: FaultPlan, number| plan.at_read(number, flip);
+        machine.set_faults((first..first + 3).fold(FaultPlan::new(), add));
+        tree.host.wait(tree.engine.as_compaction().unwrap().compact_all()).ok();
+        machine.set_faults(FaultPlan::new());
+        tree.compact();
+        assert_eq!(tree.lost(), [0; 0], "from read {skipped} on");
+    }
 }
 
 #[test]
