@@ -32,7 +32,8 @@ impl Splice<'_> {
         self.offset.saturating_add(self.inserted.len()).saturating_add(self.tail_len(value_len))
     }
 
-    fn apply(&self, value: &mut Vec<u8>) {
+    /// Changes a value. See [`Splices::apply`] for what that may allocate.
+    pub fn apply(&self, value: &mut Vec<u8>) {
         let len = value.len();
         let new_len = self.len_after(value.len());
         let tail = len - self.tail_len(len)..len;

@@ -17,7 +17,7 @@
 //! | [`config`] | the options |
 //! | `records` | keys, range deletes and log records, and their encoding |
 //! | `memory` | the memory budget, and pages from the system |
-//! | `memtable` | the newest versions, in a skip list |
+//! | `memtable` | the newest versions, by key |
 //! | `cache` | cached blocks and long values |
 //! | `tables` | table files, the value log, and how their blocks are fetched |
 //! | `manifest` | the durable record of which tables make up the tree |

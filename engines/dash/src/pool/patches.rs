@@ -9,6 +9,7 @@
 use std::ops::Range;
 
 use ferrokit_engine::{Error, Result};
+use ferrokit_primitives::prefetch;
 use ferrokit_storage::{LogPosition, PmemRegion};
 
 use super::commit::Commit;
@@ -17,6 +18,10 @@ use super::layout::{PAGE_BYTES, pages_of};
 const LENGTH_BYTES: usize = 4;
 /// Collected words lie in blocks of this size, so that none are copied as they grow.
 const BLOCK_BYTES: usize = 256 << 10;
+/// The bits of a page's number that one pass of the sort takes. Their counters fit the first cache.
+const RADIX_BITS: u32 = 11;
+/// The words of a piece are prefetched so many pieces ahead.
+const PREFETCHED_PIECES: usize = 8;
 const PATCH_WORDS_MAX: u64 = (1 << 20) - 1;
 
 #[derive(Clone, Copy)]
@@ -141,8 +146,28 @@ impl PatchCollector {
     }
 
     pub(crate) fn finish(mut self) -> Patches {
-        self.patches.pieces.sort_by_key(|piece| piece.at / PAGE_BYTES);
+        sort_by_page(&mut self.patches.pieces);
         self.patches
+    }
+}
+
+/// A stable radix sort. Pools have far fewer pages than a log has pieces, so it takes few passes.
+fn sort_by_page(pieces: &mut Vec<Piece>) {
+    let last_page = pieces.iter().map(|piece| piece.at / PAGE_BYTES).max().unwrap_or(0);
+    let mut sorted = pieces.clone();
+    for shift in (0..u64::BITS - last_page.leading_zeros()).step_by(RADIX_BITS as usize) {
+        let digit = |piece: &Piece| ((piece.at / PAGE_BYTES) >> shift) as usize % (1 << RADIX_BITS);
+        let mut places = [0; 1 << RADIX_BITS];
+        pieces.iter().for_each(|piece| places[digit(piece)] += 1);
+        let mut start = 0;
+        for place in &mut places {
+            start += std::mem::replace(place, start);
+        }
+        for piece in pieces.iter() {
+            sorted[places[digit(piece)]] = *piece;
+            places[digit(piece)] += 1;
+        }
+        std::mem::swap(pieces, &mut sorted);
     }
 }
 
@@ -185,9 +210,13 @@ impl Patches {
         self.pieces.last().map_or(0, |piece| (piece.at + 1).next_multiple_of(PAGE_BYTES))
     }
 
+    /// The pieces of a page and of all later ones.
+    fn pieces_from(&self, page: u64) -> &[Piece] {
+        &self.pieces[self.pieces.partition_point(|piece| piece.at / PAGE_BYTES < page)..]
+    }
+
     fn pieces_of(&self, page: u64) -> impl Iterator<Item = &Piece> {
-        let first = self.pieces.partition_point(|piece| piece.at / PAGE_BYTES < page);
-        self.pieces[first..].iter().take_while(move |piece| piece.at / PAGE_BYTES == page)
+        self.pieces_from(page).iter().take_while(move |piece| piece.at / PAGE_BYTES == page)
     }
 
     /// Whether one patch overwrites the whole page.
@@ -209,12 +238,44 @@ impl Patches {
         bytes: &mut [u8],
         is_wanted: impl Fn(LogPosition) -> bool,
     ) {
-        for piece in self.pieces_of(page).filter(|piece| is_wanted(piece.position)) {
+        let pieces = self.pieces_from(page);
+        let of_page = pieces.iter().enumerate().take_while(|(_, it)| it.at / PAGE_BYTES == page);
+        for (index, piece) in of_page.filter(|(_, piece)| is_wanted(piece.position)) {
+            // The words lie in the order of the log, so each piece would miss the cache.
+            if let Some(&Piece { source: Some(source), len, .. }) =
+                pieces.get(index + PREFETCHED_PIECES)
+            {
+                self.kept(source, len.into()).iter().step_by(64).take(8).for_each(prefetch);
+            }
             let target = &mut bytes[(piece.at % PAGE_BYTES) as usize..][..usize::from(piece.len)];
             match piece.source {
                 Some(source) => target.copy_from_slice(self.kept(source, target.len())),
                 None => target.fill(0),
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn pieces_are_sorted_by_page_and_then_as_in_the_log(
+            pages in proptest::collection::vec((0..4_u64, 0..36_u32), 0..200),
+        ) {
+            let piece = |(index, (page, shift)): (u64, (u64, u32))| Piece {
+                at: (page << shift) * PAGE_BYTES + index * 8,
+                len: 8,
+                source: None,
+                position: LogPosition(index),
+            };
+            let mut pieces: Vec<_> = (0..).zip(pages).map(piece).collect();
+            let mut wanted: Vec<_> = pieces.iter().map(|piece| piece.at).collect();
+            wanted.sort_unstable();
+            sort_by_page(&mut pieces);
+            assert_eq!(pieces.iter().map(|piece| piece.at).collect::<Vec<_>>(), wanted);
         }
     }
 }

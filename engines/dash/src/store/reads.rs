@@ -14,13 +14,11 @@ use crate::table::hash::{Key, KeyHash};
 use crate::table::loans::Loan;
 use crate::table::lock::{LockStamp, VersionLock};
 use crate::table::record::{Record, SHORT_VALUE_BYTES_MAX};
-use crate::table::segment::{Segment, prefetch_record};
+use crate::table::segment::{PREFETCH_GROUP, Segment, prefetch_group};
 use crate::wait::Backoff;
 
 /// Passes of a read of several keys over those that have changed. Then it stops the writes.
 const OPTIMISTIC_PASSES: usize = 8;
-/// Keys that are prefetched together, so that their cache misses overlap.
-const PREFETCH_GROUP: usize = 32;
 
 /// A home bucket as it was at one moment.
 #[derive(Clone, Copy)]
@@ -324,33 +322,27 @@ impl Store {
         Ok(lookup)
     }
 
-    /// Prefetches the buckets of some keys, then their likely slots, then these slots' records.
+    /// Prefetches the entries of some keys, and notes their segments.
     #[inline]
     fn prefetch_group<'a>(&'a self, table: &Table, group: &mut [KeyRead<'a, '_>]) {
         let pool = &self.heap.pool;
-        for read in group.iter_mut() {
-            if let Lookup::Found(segment) = table.lookup(pool, read.key.hash) {
-                segment.prefetch_first_lines(read.key.hash.home());
-                read.segment = Some(segment);
-            }
-        }
-        let mut candidates = [None; PREFETCH_GROUP];
-        for (read, candidate) in group.iter().zip(&mut candidates) {
-            *candidate = read.segment.and_then(|segment| segment.first_candidate(read.key.hash));
-            candidate.inspect(|(bucket, slot)| bucket.prefetch_slot(*slot));
-        }
-        for (bucket, slot) in candidates.into_iter().flatten() {
-            prefetch_record(pool, bucket.slot(slot));
-        }
+        let locate = |read: &mut KeyRead<'a, '_>| {
+            read.segment = table.lookup(pool, read.key.hash).found();
+            Some((read.segment?, read.key.hash))
+        };
+        prefetch_group(pool, group.iter_mut().filter_map(locate));
     }
 
-    /// Prefetches the buckets of keys that are about to be used.
+    /// Prefetches the entries of keys that are about to be used.
     pub(crate) fn prefetch(&self, keyspace: KeyspaceId, keys: &[&[u8]]) {
-        let table = self.keyspaces.table(keyspace);
-        for hash in keys.iter().map(|key| self.key(key).hash) {
-            if let Lookup::Found(segment) = table.lookup(&self.heap.pool, hash) {
-                segment.prefetch(hash.home());
-            }
+        let pool = &self.heap.pool;
+        for group in keys.chunks(PREFETCH_GROUP) {
+            let table = self.keyspaces.table(keyspace);
+            let hashes = group.iter().map(|key| self.key(key).hash);
+            prefetch_group(
+                pool,
+                hashes.filter_map(|it| Some((table.lookup(pool, it).found()?, it))),
+            );
         }
     }
 }

@@ -111,6 +111,13 @@ pub(crate) enum Lookup<'a> {
     Found(Segment<'a>),
 }
 
+impl<'a> Lookup<'a> {
+    #[inline]
+    pub(crate) fn found(self) -> Option<Segment<'a>> {
+        if let Self::Found(segment) = self { Some(segment) } else { None }
+    }
+}
+
 /// The copy of a directory.
 pub(crate) struct Directory {
     depth: AtomicU32,

@@ -192,14 +192,14 @@ impl<'a> Segment<'a> {
     }
 
     #[inline]
-    pub(crate) fn prefetch_first_lines(self, home: usize) {
+    fn prefetch_first_lines(self, home: usize) {
         self.bucket(home).prefetch_first_line();
         self.bucket(home + 1).prefetch_first_line();
     }
 
     /// The first slot in a normal bucket whose fingerprint is that of `hash`, for prefetching.
     #[inline]
-    pub(crate) fn first_candidate(self, hash: KeyHash) -> Option<(Bucket<'a>, usize)> {
+    fn first_candidate(self, hash: KeyHash) -> Option<(Bucket<'a>, usize)> {
         let home = self.bucket(hash.home());
         let next = self.bucket(hash.home() + 1);
         let residents = home.matches(hash.fingerprint()) & home.bitmaps().residents();
@@ -425,6 +425,29 @@ pub(crate) struct Entries {
 
 /// A pass over the records of a segment prefetches so many ahead.
 const PREFETCH_DISTANCE: usize = 8;
+
+/// Keys that are prefetched together, so that their cache misses overlap.
+pub(crate) const PREFETCH_GROUP: usize = 32;
+
+/// Prefetches the buckets of up to [`PREFETCH_GROUP`] keys, then their likely slots, then the records
+/// of these slots.
+#[inline]
+pub(crate) fn prefetch_group<'a>(pool: &Pool, keys: impl Iterator<Item = (Segment<'a>, KeyHash)>) {
+    let mut group = [None; PREFETCH_GROUP];
+    for (place, (segment, hash)) in group.iter_mut().zip(keys) {
+        segment.prefetch_first_lines(hash.home());
+        *place = Some((segment, hash));
+    }
+    let mut candidates = [None; PREFETCH_GROUP];
+    for (candidate, (segment, hash)) in candidates.iter_mut().zip(group.iter().map_while(|it| *it))
+    {
+        *candidate = segment.first_candidate(hash);
+        candidate.inspect(|(bucket, slot)| bucket.prefetch_slot(*slot));
+    }
+    for (bucket, slot) in candidates.into_iter().flatten() {
+        prefetch_record(pool, bucket.slot(slot));
+    }
+}
 
 /// Prefetches the first two lines of a record.
 #[inline]

@@ -12,14 +12,13 @@ use super::{Action, Writer};
 use crate::pool::Step;
 use crate::pool::commit::Commit;
 use crate::table::Table;
-use crate::table::directory::Lookup;
 use crate::table::hash::Key;
 use crate::table::lock::Latch;
 use crate::table::record::Record;
-use crate::table::segment::Segment;
+use crate::table::segment::{PREFETCH_GROUP, Segment, prefetch_group};
 use crate::wait::spin_locked;
 
-/// The buckets of so many keys are prefetched. More would push each other out of the cache.
+/// The entries of so many keys are prefetched. More would push each other out of the cache.
 const PREFETCHED_MAX: usize = 256;
 
 /// One write of a batch. Of several writes of a key, the last one counts.
@@ -81,12 +80,14 @@ impl<'a> Writer<'a, '_> {
         batch: &Batch<'a, '_>,
         prepared: &mut Vec<Option<Record>>,
     ) -> Step<()> {
-        for (index, write) in batch.writes.iter().enumerate() {
-            if index < PREFETCHED_MAX
-                && let Lookup::Found(segment) = write.table.lookup(&self.heap.pool, write.key.hash)
-            {
-                segment.prefetch_first_lines(write.key.hash.home());
-            }
+        let pool = &self.heap.pool;
+        let locate = |write: &KeyWrite<'a, '_>| {
+            Some((write.table.lookup(pool, write.key.hash).found()?, write.key.hash))
+        };
+        for group in batch.writes.chunks(PREFETCH_GROUP).take(PREFETCHED_MAX / PREFETCH_GROUP) {
+            prefetch_group(pool, group.iter().filter_map(locate));
+        }
+        for write in &batch.writes {
             prepared.push(self.prepare(write.key, &write.action)?);
         }
         Ok(())

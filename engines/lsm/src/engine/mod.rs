@@ -105,6 +105,11 @@ impl KvRead for LsmEngine {
         reads::get_many(&self.tree, ReadAt::Now, keyspace, keys, options, visit)
     }
 
+    fn prefetch(&self, keyspace: KeyspaceId, keys: &[&[u8]]) -> bool {
+        reads::prefetch(&self.tree, keyspace, keys);
+        true
+    }
+
     fn sweep<'a>(
         &'a self,
         keyspace: KeyspaceId,

@@ -26,7 +26,7 @@ use crate::manifest::{
     CURRENT_FILE_NAME, Manifest, Progress, TableRecord, TreeState, manifest_number,
 };
 use crate::memory::budget::Budget;
-use crate::memtable::{MemtableLoader, Source};
+use crate::memtable::{MemtableLoader, NewVersion, Source};
 use crate::records::Kind;
 use crate::records::encoding::Malformed;
 use crate::records::key::{HashedKey, StoredRange};
@@ -388,16 +388,29 @@ impl<'a> Replay<'a> {
                 self.check_edit(change)?;
                 let key = HashedKey::new(self.keyspaces.physical(edit.keyspace), edit.key);
                 let source = Source::Splices(edit.splices);
-                self.active.insert_from(&key, sequence, Kind::Put, edit.expire_at, source);
+                let expire_at = edit.expire_at;
+                self.active.insert(&NewVersion {
+                    key,
+                    sequence,
+                    kind: Kind::Put,
+                    expire_at,
+                    source,
+                });
             }
             LogChange::Put { keyspace, key, value, expire_at }
             | LogChange::Edited { keyspace, key, value, expire_at } => {
                 let key = HashedKey::new(self.keyspaces.physical(keyspace), key);
-                self.active.insert(&key, sequence, Kind::Put, expire_at, value);
+                self.active.insert(&NewVersion::of_value(
+                    key,
+                    sequence,
+                    Kind::Put,
+                    expire_at,
+                    value,
+                ));
             }
             LogChange::Delete { keyspace, key } | LogChange::Expired { keyspace, key } => {
                 let key = HashedKey::new(self.keyspaces.physical(keyspace), key);
-                self.active.insert(&key, sequence, Kind::Delete, None, &[]);
+                self.active.insert(&NewVersion::of_value(key, sequence, Kind::Delete, None, &[]));
             }
             LogChange::Clear { keyspace, fresh } => {
                 let map = self.keyspaces.cleared(keyspace, fresh, CommitTicket::NONE);
@@ -429,7 +442,7 @@ impl<'a> Replay<'a> {
     fn set_keyspaces(&mut self, sequence: u64, map: KeyspaceMap) {
         for binding in map.partitions.changes_since(&self.keyspaces.partitions) {
             let (key, kind, value) = binding.to_version();
-            self.active.insert(&key, sequence, kind, None, &value);
+            self.active.insert(&NewVersion::of_value(key, sequence, kind, None, &value));
         }
         self.keyspaces = Arc::new(map);
     }

@@ -35,7 +35,7 @@ impl Keys {
     }
 
     /// The keys in this set, with their positions in the group.
-    fn of<K>(self, group: &[K]) -> impl Iterator<Item = (usize, &K)> {
+    fn of<K>(self, group: &[K]) -> impl Iterator<Item = (usize, &K)> + Clone {
         self.filter_map(|at| Some((at, group.get(at)?)))
     }
 }
@@ -77,8 +77,7 @@ pub(crate) fn get_group<T>(
         }
     };
     for memtable in view.memtables().filter(|memtable| !memtable.is_empty()) {
-        open.of(keys).for_each(|(_, (_, key))| memtable.prefetch_chain(key.hash));
-        open.of(keys).for_each(|(_, (_, key))| memtable.prefetch_newest(key.hash));
+        memtable.prefetch(open.of(keys).map(|(_, (_, key))| key.hash));
         for (at, keyed) in open.of(keys) {
             if let Some(node) = memtable.get(&keyed.1, sequence) {
                 open.remove(at);

@@ -21,7 +21,6 @@ const ROW_MIN: u32 = 4;
 const SOURCES_USUAL: usize = 2;
 
 /// A sorted source.
-#[expect(clippy::large_enum_variant, reason = "a box would cost each scan an allocation per level")]
 enum Source<'v, B> {
     Memtable {
         iter: MemIter<'v>,

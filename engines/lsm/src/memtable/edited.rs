@@ -162,10 +162,9 @@ impl EditedValue {
         let removed = splice.offset.min(len)..len - splice.tail_len(len);
         let written = removed.start..splice.offset + splice.inserted.len();
         self.undo_bytes += size_of::<Undo>() + removed.len();
-        self.undos.push(Undo { sequence, written, removed: self.newest[removed.clone()].into() });
-        self.newest.resize(len.max(splice.offset), 0);
-        let replaced = splice.offset..splice.offset + removed.len();
-        self.newest.splice(replaced, splice.inserted.iter().copied());
+        let removed = SmallVec::from_slice(&self.newest[removed]);
+        self.undos.push(Undo { sequence, written, removed });
+        splice.apply(&mut self.newest);
         self.len_max = self.len_max.max(self.newest.len());
     }
 

@@ -45,10 +45,10 @@ impl MemtableExpiries {
         Self { index: Mutex::new(index), due: Due::new(None), bytes: AtomicUsize::new(0) }
     }
 
-    /// Notes a new version. `next` follows it in the skip list, and so may be the one that it replaces.
+    /// Notes a new version, and the next older one of its key.
     #[inline]
-    pub(super) fn note(&self, new: Node<'_>, next: Option<Node<'_>>) {
-        let old = next.filter(|next| next.expire_at().is_some() && next.key() == new.key());
+    pub(super) fn note(&self, new: Node<'_>, older: Option<Node<'_>>) {
+        let old = older.filter(|older| older.expire_at().is_some());
         if old.is_some() || new.expire_at().is_some() {
             self.replace(old, new);
         }

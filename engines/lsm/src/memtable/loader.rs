@@ -1,33 +1,34 @@
 //! [`MemtableLoader`]: fills a memtable that has no readers yet, as recovery does from the log.
 //!
-//! Inserting each version into the skip list would take a search with many cache misses. Instead
-//! all versions are sorted once, and the skip list is built in that order.
+//! Inserting each key into the skip list would take a search with many cache misses. Instead
+//! all keys are sorted once, and the skip list is built in that order.
 
 use std::sync::Arc;
 
-use ferrokit_engine::{CommitTicket, UnixMillis};
+use ferrokit_engine::CommitTicket;
 
-use super::{CHAIN, CHAINS, HEAD, LEVEL_0, LEVELS, Memtable, Node, Source, levels_of};
+use super::links::{LEVEL_0, LEVELS, VERSION_LINKS, height_of, key_links};
+use super::versions::Versions;
+use super::{HEAD, InChain, Memtable, NewVersion, Node};
 use crate::memory::budget::Budget;
-use crate::records::Kind;
-use crate::records::key::{HashedKey, StoredKey, compare_versions};
+use crate::records::key::{HashedKey, StoredKey, compare_keys};
 use crate::records::range_deletes::RangeDelete;
 
 /// Nodes are prefetched this many places ahead.
 const PREFETCHED: usize = 8;
 /// Groups of this size are sorted by comparing whole keys.
 const COMPARED_MAX: usize = 16;
-/// Versions are sorted by up to this many digests before whole keys are compared.
+/// Keys are sorted by up to this many digests before whole keys are compared.
 const DIGESTS_MAX: usize = 16;
-/// If the base of an edit lies deeper in its hash chain, the skip list is built early. Chains get
-/// long when the log was written with larger memtables.
-const BASE_DEPTH_MAX: usize = 64;
+/// If a hash chain has more keys, the skip list is built early. Chains get long when the log was
+/// written with larger memtables.
+const CHAIN_STEPS_MAX: usize = 64;
 
-/// A memtable under construction. Its versions are in their hash chains, and on level 0 of the skip
+/// A memtable under construction. Its keys are in their hash chains, and on level 0 of the skip
 /// list from last to first.
 pub(crate) struct MemtableLoader {
     memtable: Memtable,
-    versions: usize,
+    keys: usize,
     /// Whether the skip list is built. Later versions are inserted one by one.
     is_sorted: bool,
 }
@@ -38,58 +39,40 @@ type Digested<'a> = (u64, Node<'a>);
 impl MemtableLoader {
     /// A loader for about this many bytes.
     pub(crate) fn new(bytes: usize, budget: &Arc<Budget>) -> Self {
-        Self { memtable: Memtable::new(bytes, budget), versions: 0, is_sorted: false }
+        Self { memtable: Memtable::new(bytes, budget), keys: 0, is_sorted: false }
     }
 
-    /// Inserts a put or a delete.
-    pub(crate) fn insert(
-        &mut self,
-        key: &HashedKey,
-        sequence: u64,
-        kind: Kind,
-        expire_at: Option<UnixMillis>,
-        value: &[u8],
-    ) {
-        self.insert_from(key, sequence, kind, expire_at, Source::Value(value));
-    }
-
-    /// As [`Memtable::insert_from`].
-    pub(crate) fn insert_from(
-        &mut self,
-        key: &HashedKey,
-        sequence: u64,
-        kind: Kind,
-        expire_at: Option<UnixMillis>,
-        source: Source<'_>,
-    ) {
-        if matches!(source, Source::Splices(_)) && self.in_chain(key, BASE_DEPTH_MAX).is_none() {
-            self.build_skip_list();
+    pub(crate) fn insert(&mut self, new: &NewVersion<'_>) {
+        let memtable = &self.memtable;
+        let found = (!self.is_sorted).then(|| memtable.in_chain(&new.key, CHAIN_STEPS_MAX));
+        match found {
+            Some(InChain::Present(versions)) => {
+                versions.insert(memtable.add(new, VERSION_LINKS, || Some(versions.newest())));
+            }
+            Some(InChain::Absent) => {
+                let key_node = memtable.add(new, key_links(new.sequence), || None);
+                let head = memtable.arena.anchor(HEAD);
+                key_node.set_next(LEVEL_0, head.next(LEVEL_0));
+                head.set_next(LEVEL_0, Some(key_node));
+                memtable.link_chain(key_node, new.key.hash);
+                self.keys += 1;
+            }
+            Some(InChain::Unknown) | None => {
+                self.build_skip_list();
+                self.memtable.insert_all(std::slice::from_ref(new));
+            }
         }
-        if self.is_sorted {
-            return self.memtable.insert_from(key, sequence, kind, expire_at, source);
-        }
-        self.versions += 1;
-        self.memtable.prefetch_chain(key.hash);
-        let node = self.memtable.add(key, sequence, kind, expire_at, source, || self.newest(key));
-        let head = self.memtable.arena.anchor(HEAD);
-        node.set_next(LEVEL_0, head.next(LEVEL_0));
-        head.set_next(LEVEL_0, Some(node));
-        self.memtable.link_chain(node, key.hash);
     }
 
     /// The newest version of a key.
     pub(crate) fn newest(&self, key: &HashedKey) -> Option<Node<'_>> {
-        match self.is_sorted {
-            true => self.memtable.get(key, u64::MAX),
-            false => self.in_chain(key, usize::MAX),
+        if self.is_sorted {
+            return self.memtable.get(key, u64::MAX);
         }
-    }
-
-    fn in_chain(&self, key: &HashedKey, depth: usize) -> Option<Node<'_>> {
-        let first = self.memtable.arena.anchor(CHAINS).next(self.memtable.chain_of(key.hash));
-        std::iter::successors(first, |node| node.next(CHAIN))
-            .take(depth)
-            .find(|node| *node.key() == *key.key)
+        match self.memtable.in_chain(key, usize::MAX) {
+            InChain::Present(versions) => Some(versions.newest()),
+            InChain::Absent | InChain::Unknown => None,
+        }
     }
 
     /// As [`Memtable::delete_range`].
@@ -106,7 +89,7 @@ impl MemtableLoader {
         self.memtable.filled_bytes()
     }
 
-    /// The finished memtable. Building it takes 32 bytes of additional memory per version.
+    /// The finished memtable. Building it takes 32 bytes of additional memory per key.
     pub(crate) fn finish(mut self) -> Memtable {
         self.build_skip_list();
         self.memtable
@@ -117,7 +100,7 @@ impl MemtableLoader {
             return;
         }
         let head = self.memtable.arena.anchor(HEAD);
-        let mut nodes = Vec::with_capacity(self.versions);
+        let mut nodes = Vec::with_capacity(self.keys);
         let all = std::iter::successors(head.next(LEVEL_0), |node| node.next(LEVEL_0));
         nodes.extend(all.map(|node| (0, node)));
         sort(&mut nodes, 0);
@@ -126,11 +109,8 @@ impl MemtableLoader {
             if let Some((_, ahead)) = nodes.get(at + PREFETCHED) {
                 ahead.prefetch();
             }
-            let [before, ..] = last;
-            if node.expire_at().is_some() && (at == 0 || before.key() != node.key()) {
-                self.memtable.expiries.note(*node, None);
-            }
-            let levels = levels_of(node.sequence());
+            self.memtable.expiries.note(Versions(*node).newest(), None);
+            let levels = height_of(node.sequence());
             for (level, last) in last.iter_mut().enumerate().take(levels) {
                 last.set_next(LEVEL_0 + level, Some(*node));
                 *last = *node;
@@ -147,25 +127,18 @@ impl MemtableLoader {
 fn sort<'a>(nodes: &mut [Digested<'a>], digests: usize) {
     let first = match nodes.first() {
         Some((_, first)) if nodes.len() > COMPARED_MAX && digests < DIGESTS_MAX => first.key(),
-        _ => {
-            return nodes
-                .sort_unstable_by(|(_, a), (_, b)| compare_versions(version(*a), version(*b)));
-        }
+        _ => return nodes.sort_unstable_by(|(_, a), (_, b)| compare_keys(a.key(), b.key())),
     };
     let shared = nodes.iter().map(|(_, node)| shared_bytes(first, node.key())).min();
     for (digest, node) in nodes.iter_mut() {
         *digest = digest_of(node.key(), shared.unwrap_or(0));
     }
     nodes.sort_unstable_by_key(|(digest, _)| *digest);
-    // Digests cannot separate versions of one key, or keys that differ only in zeros at their end.
+    // Digests cannot separate keys that differ only in zeros at their end.
     let are_alike = nodes.first().map(|it| it.0) == nodes.last().map(|it| it.0);
     let digests = if are_alike { DIGESTS_MAX } else { digests + 1 };
     let alike = nodes.chunk_by_mut(|(a, _), (b, _)| a == b).filter(|alike| alike.len() > 1);
     alike.for_each(|alike| sort(alike, digests));
-}
-
-fn version(node: Node<'_>) -> (&[u8], u64) {
-    (node.key(), node.sequence())
 }
 
 fn shared_bytes(a: &[u8], b: &[u8]) -> usize {
@@ -186,6 +159,8 @@ mod tests {
     use ferrokit_engine::Direction;
 
     use super::*;
+    use crate::memtable::Source;
+    use crate::records::Kind;
     use crate::records::key::StoredRange;
 
     #[test]
@@ -211,7 +186,7 @@ mod tests {
                 let key = HashedKey::from(StoredKey::from_slice(key.as_bytes()));
                 let kind = if sequence % 5 == 0 { Kind::Delete } else { Kind::Put };
                 one_by_one.insert(&key, sequence, kind, None, b"value");
-                loading.insert(&key, sequence, kind, None, b"value");
+                loading.insert(&NewVersion::of_value(key, sequence, kind, None, b"value"));
             }
             let loaded = loading.finish();
             let extra = HashedKey::from(StoredKey::from_slice(b"1011"));
@@ -246,11 +221,13 @@ mod tests {
             key.hash = 0;
             key
         };
-        let count = BASE_DEPTH_MAX as u64 + 1;
+        let count = CHAIN_STEPS_MAX as u64 + 1;
         let mut edit = ferrokit_engine::Edit::new();
         let append = Source::Splices(edit.write(1, b"b").splices());
-        (1..=count).for_each(|n| loader.insert(&key(n), n, Kind::Put, None, b"a"));
-        (1..=count).for_each(|n| loader.insert_from(&key(n), count + n, Kind::Put, None, append));
+        let put = |n, sequence| NewVersion::of_value(key(n), sequence, Kind::Put, None, b"a");
+        (1..=count).for_each(|n| loader.insert(&put(n, n)));
+        (1..=count)
+            .for_each(|n| loader.insert(&NewVersion { source: append, ..put(n, count + n) }));
         assert!(loader.is_sorted);
         let table = loader.finish();
         for n in 1..=count {

@@ -1,14 +1,19 @@
-//! [`Memtable`]: the newest versions, in memory. A skip list (Pugh, CACM 1990) serves scans, and
-//! hash chains serve point lookups. Any number of threads insert and read in parallel without
-//! locks, except on [edited values](EditedValues).
+//! [`Memtable`]: the newest versions, in memory. A [skip list](skip_list) of the keys serves scans,
+//! and hash chains serve point lookups. Each key has a list of its [versions]. Any number of threads
+//! insert and read in parallel without locks, except on [edited values](EditedValues). Of two threads
+//! that add the same new key, one may wait until the other has linked it.
 //!
 //! A version never changes once it was inserted. A reader sees the versions up to a published
 //! sequence, and ignores newer ones that it meets; it meets them completely or not at all.
 
 mod edited;
 mod expiries;
+mod iter;
+mod links;
 mod loader;
 mod raw;
+mod skip_list;
+mod versions;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -17,18 +22,21 @@ use std::sync::{Arc, Mutex, OnceLock};
 use arc_swap::{ArcSwap, Guard};
 use ferrokit_engine::{CommitTicket, Direction, Splices, UnixMillis};
 use ferrokit_primitives::lock;
+use smallvec::SmallVec;
 
 use self::edited::EDITED_BYTES_MIN;
 pub(crate) use self::edited::EditedValues;
 use self::expiries::MemtableExpiries;
+pub(crate) use self::iter::MemIter;
+use self::links::{CHAIN, LEVEL_0, LEVELS, NEWEST, VERSION_LINKS, key_links};
 pub(crate) use self::loader::MemtableLoader;
 pub(crate) use self::raw::Node;
 use self::raw::{Arena, NodeParts};
+use self::skip_list::{Gap, Search, SkipList, is_before};
+use self::versions::Versions;
 use crate::memory::budget::Budget;
 use crate::records::Kind;
-use crate::records::key::{
-    HashedKey, PhysicalKeyspace, StoredKey, StoredRange, compare_versions, split_stored_key,
-};
+use crate::records::key::{HashedKey, PhysicalKeyspace, StoredKey, StoredRange, split_stored_key};
 use crate::records::partitions::BINDINGS;
 use crate::records::range_deletes::{MemtableRangeDeletes, RangeDelete};
 
@@ -42,19 +50,48 @@ pub(crate) enum Source<'a> {
     Splices(Splices<'a>),
 }
 
-/// The levels of the skip list. Each level has a quarter of the nodes of the level below.
-const LEVELS: usize = 12;
+/// A version that is about to be inserted. Its sequence is new for its key, and few other versions
+/// share it.
+pub(crate) struct NewVersion<'a> {
+    pub(crate) key: HashedKey,
+    pub(crate) sequence: u64,
+    pub(crate) kind: Kind,
+    pub(crate) expire_at: Option<UnixMillis>,
+    pub(crate) source: Source<'a>,
+}
+
+impl<'a> NewVersion<'a> {
+    /// A put or a delete.
+    pub(crate) fn of_value(
+        key: HashedKey,
+        sequence: u64,
+        kind: Kind,
+        expire_at: Option<UnixMillis>,
+        value: &'a [u8],
+    ) -> Self {
+        Self { key, sequence, kind, expire_at, source: Source::Value(value) }
+    }
+}
+
+/// What a hash chain knows of a key.
+enum InChain<'m> {
+    Present(Versions<'m>),
+    Absent,
+    /// The chain is too long to tell.
+    Unknown,
+}
+
+/// So many keys are inserted or prefetched together. The processor can wait for about as many cache
+/// misses at once.
+pub(crate) const GROUP_MAX: usize = 16;
 /// The anchor node of the skip list, and the one whose links are the heads of the hash chains.
 const HEAD: usize = 0;
 const CHAINS: usize = 1;
 /// The memtable has one hash chain for this many bytes: about one per small entry.
 const BYTES_PER_CHAIN: usize = 128;
-/// A lookup examines this many nodes of a chain, then it searches the skip list. A hot key has many
-/// versions, and an attacker can choose keys that share a chain.
+/// A lookup examines this many keys of a chain, then it searches the skip list. An attacker can
+/// choose keys that share a chain.
 const CHAIN_STEPS_MAX: usize = 24;
-/// The first link of a node belongs to its hash chain, the others to the levels of the skip list.
-const CHAIN: usize = 0;
-const LEVEL_0: usize = 1;
 
 pub(crate) struct Memtable {
     arena: Arena,
@@ -88,40 +125,63 @@ impl Memtable {
         expire_at: Option<UnixMillis>,
         value: &[u8],
     ) {
-        self.insert_from(key, sequence, kind, expire_at, Source::Value(value));
+        self.insert_all(&[NewVersion::of_value(key.clone(), sequence, kind, expire_at, value)]);
     }
 
-    /// Inserts a version. Its sequence is new for its key, and few other versions share it.
-    pub(crate) fn insert_from(
-        &self,
-        key: &HashedKey,
-        sequence: u64,
-        kind: Kind,
-        expire_at: Option<UnixMillis>,
-        source: Source<'_>,
-    ) {
-        // Prefetch the chain while the skip list is searched.
-        self.prefetch_chain(key.hash);
-        let node = self.add(key, sequence, kind, expire_at, source, || self.get(key, sequence));
-        self.prefetch_newest(key.hash);
-        self.link_levels(node);
-        self.link_chain(node, key.hash);
-        self.expiries.note(node, node.next(LEVEL_0));
+    /// Inserts versions. The cache misses of up to [`GROUP_MAX`] overlap.
+    pub(crate) fn insert_all(&self, group: &[NewVersion<'_>]) {
+        if let [new] = group {
+            return match self.in_chain(&new.key, CHAIN_STEPS_MAX) {
+                InChain::Present(versions) => self.insert_version(versions, new),
+                _ => self.insert_key(&self.keys().gap_of(&new.key.key), new),
+            };
+        }
+        self.prefetch(group.iter().map(|new| new.key.hash));
+        let mut searches = SmallVec::<[(&NewVersion<'_>, Search<'_>); GROUP_MAX]>::new();
+        for new in group {
+            match self.in_chain(&new.key, CHAIN_STEPS_MAX) {
+                InChain::Present(versions) => self.insert_version(versions, new),
+                _ => searches.push((new, Search::new(self.keys()))),
+            }
+        }
+        let mut goes_on = true;
+        while std::mem::take(&mut goes_on) {
+            searches.iter_mut().for_each(|(new, search)| goes_on |= search.step(&new.key.key));
+        }
+        searches.iter().for_each(|(new, search)| self.insert_key(&search.gap, new));
+    }
+
+    #[inline]
+    fn insert_version(&self, versions: Versions<'_>, new: &NewVersion<'_>) {
+        let node = self.add(new, VERSION_LINKS, || versions.around(new.sequence).visible);
+        self.expiries.note(node, versions.insert(node));
+    }
+
+    /// Inserts a version whose key was not found in its chain.
+    fn insert_key(&self, gap: &Gap<'_>, new: &NewVersion<'_>) {
+        let node = self.add(new, key_links(new.sequence), || self.get(&new.key, new.sequence));
+        let Some(key_node) = gap.insert(node) else {
+            self.link_chain(node, new.key.hash);
+            return self.expiries.note(node, None);
+        };
+        // Another thread may be about to link the key node into its chain. If its write is a later
+        // one, this one becomes visible without it.
+        while matches!(self.in_chain(&new.key, CHAIN_STEPS_MAX), InChain::Absent) {
+            std::thread::yield_now();
+        }
+        self.expiries.note(node, Versions(key_node).insert(node));
     }
 
     /// Adds a version that is not linked yet. `base` finds the version that splices apply to.
     #[inline]
     fn add<'m>(
         &'m self,
-        key: &HashedKey,
-        sequence: u64,
-        kind: Kind,
-        expire_at: Option<UnixMillis>,
-        source: Source<'_>,
+        new: &NewVersion<'_>,
+        links: usize,
         base: impl FnOnce() -> Option<Node<'m>>,
     ) -> Node<'m> {
-        let key = &key.key[..];
-        let links = LEVEL_0 + levels_of(sequence);
+        let NewVersion { sequence, kind, expire_at, source, .. } = *new;
+        let key = &new.key.key[..];
         if let Some((keyspace, _)) = split_stored_key(key)
             && !matches!(source, Source::Splices(_))
         {
@@ -179,127 +239,73 @@ impl Memtable {
         self.range_deletes.get().map(ArcSwap::load)
     }
 
-    fn link_levels(&self, node: Node<'_>) {
-        let key = node.key();
-        let sequence = node.sequence();
-        let mut before = [self.arena.anchor(HEAD); LEVELS];
-        self.descend(
-            |next| is_before(next, key, sequence),
-            |level, last| {
-                if let Some(slot) = before.get_mut(level) {
-                    *slot = last;
-                }
-            },
-        );
-        // Linked from the lowest level up: a reader that finds the node on a level finds it on all
-        // levels below.
-        for (level, last) in before.iter().enumerate().take(levels_of(sequence)) {
-            let link = LEVEL_0 + level;
-            let mut last = *last;
-            loop {
-                let mut next = last.next(link);
-                while let Some(passed) = next.filter(|next| is_before(*next, key, sequence)) {
-                    last = passed;
-                    next = last.next(link);
-                }
-                node.set_next(link, next);
-                if last.insert_next(link, next, node) {
-                    break;
-                }
-            }
-        }
+    #[inline]
+    fn keys(&self) -> SkipList<'_> {
+        SkipList(self.arena.anchor(HEAD))
     }
 
-    /// Inserts a node into its hash chain. Chains are sorted from newest to oldest, so that the
-    /// first match of a lookup is the newest version.
-    fn link_chain(&self, node: Node<'_>, hash: u64) {
-        let mut last = self.arena.anchor(CHAINS);
-        let mut link = self.chain_of(hash);
+    fn link_chain(&self, key_node: Node<'_>, hash: u64) {
+        let heads = self.arena.anchor(CHAINS);
+        let chain = self.chain_of(hash);
         loop {
-            let next = last.next(link);
-            match next {
-                Some(newer) if newer.sequence() > node.sequence() => (last, link) = (newer, CHAIN),
-                _ => {
-                    node.set_next(CHAIN, next);
-                    if last.insert_next(link, next, node) {
-                        return;
-                    }
-                }
+            let next = heads.next(chain);
+            key_node.set_next(CHAIN, next);
+            if heads.insert_next(chain, next, key_node) {
+                return;
             }
         }
     }
 
+    #[inline]
     fn chain_of(&self, hash: u64) -> usize {
         (hash >> 32) as usize & (self.chains - 1)
     }
 
-    /// Searches the skip list: on each level it goes on while `is_before` holds, and `note` gets
-    /// the last node. Returns the last node on level 0.
-    fn descend<'m>(
-        &'m self,
-        is_before: impl Fn(Node<'m>) -> bool,
-        mut note: impl FnMut(usize, Node<'m>),
-    ) -> Node<'m> {
-        let mut last = self.arena.anchor(HEAD);
-        // The node that ended the search on the level above often ends it on this level, too.
-        let mut behind = None;
-        for level in (0..LEVELS).rev() {
-            while let Some(next) = last.next(LEVEL_0 + level) {
-                if level > 0 {
-                    // Prefetch the next node on the level below, in case the search continues
-                    // there.
-                    last.prefetch_next(LEVEL_0 + level - 1);
-                }
-                if Some(next) == behind || !is_before(next) {
-                    behind = Some(next);
-                    break;
-                }
-                last = next;
-            }
-            note(level, last);
+    /// Prefetches the chains of some hashes, then their first keys, then the newest versions of these.
+    #[inline]
+    pub(crate) fn prefetch(&self, hashes: impl Iterator<Item = u64> + Clone) {
+        let heads = self.arena.anchor(CHAINS);
+        let chains = hashes.map(|hash| self.chain_of(hash));
+        chains.clone().for_each(|chain| heads.prefetch_link(chain));
+        chains.clone().for_each(|chain| heads.prefetch_next(chain));
+        for key_node in chains.filter_map(|chain| heads.next(chain)) {
+            key_node.prefetch_next(NEWEST);
+            key_node.prefetch_next(CHAIN);
         }
-        last
-    }
-
-    /// Prefetches the head of a hash chain.
-    #[inline]
-    pub(crate) fn prefetch_chain(&self, hash: u64) {
-        self.arena.anchor(CHAINS).prefetch_link(self.chain_of(hash));
-    }
-
-    /// Prefetches the first node of a hash chain.
-    #[inline]
-    pub(crate) fn prefetch_newest(&self, hash: u64) {
-        self.arena.anchor(CHAINS).prefetch_next(self.chain_of(hash));
     }
 
     /// The newest version of `key` up to `sequence`.
     #[inline]
     pub(crate) fn get(&self, key: &HashedKey, sequence: u64) -> Option<Node<'_>> {
-        let mut next = self.arena.anchor(CHAINS).next(self.chain_of(key.hash));
-        for _ in 0..CHAIN_STEPS_MAX {
-            let node = next?;
-            if node.sequence() <= sequence && node.key() == key.key.as_slice() {
-                return Some(node);
-            }
-            next = node.next(CHAIN);
+        self.versions_of(key)?.around(sequence).visible
+    }
+
+    #[inline]
+    fn versions_of(&self, key: &HashedKey) -> Option<Versions<'_>> {
+        match self.in_chain(key, CHAIN_STEPS_MAX) {
+            InChain::Present(versions) => Some(versions),
+            InChain::Absent => None,
+            InChain::Unknown => self.in_skip_list(&key.key),
         }
-        self.get_by_order(&key.key, sequence)
+    }
+
+    #[inline]
+    fn in_chain(&self, key: &HashedKey, steps_max: usize) -> InChain<'_> {
+        let mut next = self.arena.anchor(CHAINS).next(self.chain_of(key.hash));
+        for _ in 0..steps_max {
+            let Some(key_node) = next else { return InChain::Absent };
+            if key_node.key() == key.key.as_slice() {
+                return InChain::Present(Versions(key_node));
+            }
+            next = key_node.next(CHAIN);
+        }
+        InChain::Unknown
     }
 
     #[cold]
-    fn get_by_order(&self, key: &[u8], sequence: u64) -> Option<Node<'_>> {
-        self.seek(|node| is_before(node, key, sequence)).filter(|node| node.key() == key)
-    }
-
-    /// The first node for which `is_before` does not hold.
-    fn seek<'m>(&'m self, is_before: impl Fn(Node<'m>) -> bool) -> Option<Node<'m>> {
-        let mut next = self.descend(&is_before, |_, _| {}).next(LEVEL_0);
-        // Other threads may have inserted nodes since the search.
-        while let Some(passed) = next.filter(|next| is_before(*next)) {
-            next = passed.next(LEVEL_0);
-        }
-        next
+    fn in_skip_list(&self, key: &[u8]) -> Option<Versions<'_>> {
+        let key_node = self.keys().seek(|node| is_before(node, key));
+        key_node.filter(|node| node.key() == key).map(Versions)
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -337,81 +343,7 @@ impl Memtable {
 
     /// Iterates over the versions in `range`.
     pub(crate) fn iter<'m>(&'m self, range: &'m StoredRange, direction: Direction) -> MemIter<'m> {
-        MemIter { memtable: self, range, direction, at: None }
-    }
-}
-
-/// Whether a node sorts before a version.
-#[inline]
-fn is_before(node: Node<'_>, key: &[u8], sequence: u64) -> bool {
-    compare_versions((node.key(), node.sequence()), (key, sequence)).is_lt()
-}
-
-/// The number of levels that a version is on: a quarter of them are on the second level, a
-/// sixteenth on the third.
-fn levels_of(sequence: u64) -> usize {
-    let mixed = sequence.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let mixed = (mixed ^ (mixed >> 32)).wrapping_mul(0xd6e8_feb8_6659_fd93) >> 16;
-    (1 + mixed.trailing_zeros() as usize / 2).min(LEVELS)
-}
-
-pub(crate) struct MemIter<'m> {
-    memtable: &'m Memtable,
-    range: &'m StoredRange,
-    direction: Direction,
-    at: Option<Node<'m>>,
-}
-
-impl<'m> MemIter<'m> {
-    /// The next version in the direction. Must not be called again after `None`.
-    #[inline]
-    pub(crate) fn next(&mut self) -> Option<Node<'m>> {
-        let memtable = self.memtable;
-        let range = self.range;
-        let next = match (self.direction, self.at) {
-            (Direction::Forward, Some(at)) => at.next(LEVEL_0),
-            (Direction::Forward, None) => memtable.seek(|node| range.is_before(node.key())),
-            (Direction::Backward, at) => {
-                let last = match at {
-                    Some(at) => {
-                        memtable.descend(|it| is_before(it, at.key(), at.sequence()), |_, _| {})
-                    }
-                    None => memtable.descend(|node| !range.is_after(node.key()), |_, _| {}),
-                };
-                Some(last).filter(|last| *last != memtable.arena.anchor(HEAD))
-            }
-        };
-        self.at = next.filter(|next| match self.direction {
-            Direction::Forward => !range.is_after(next.key()),
-            Direction::Backward => !range.is_before(next.key()),
-        });
-        if let (Direction::Forward, Some(at)) = (self.direction, self.at) {
-            at.prefetch_next(LEVEL_0);
-        }
-        self.at
-    }
-
-    /// Skips versions of the current key that a reader at `sequence` does not need: forward those
-    /// that are newer, backward those that an even newer visible one hides. Returns the last
-    /// version skipped.
-    pub(crate) fn skip_versions(&mut self, sequence: u64) -> Option<Node<'m>> {
-        let memtable = self.memtable;
-        let at = self.at?;
-        let key = at.key();
-        self.at = Some(match self.direction {
-            Direction::Forward => memtable.descend(|it| is_before(it, key, sequence), |_, _| {}),
-            // The iterator has to stand after the version that comes next.
-            Direction::Backward => {
-                let newest = memtable.seek(|it| is_before(it, key, sequence));
-                let newest = newest.filter(|it| it.key() == key && it.sequence() > at.sequence());
-                let behind = match newest {
-                    Some(newest) => newest.next(LEVEL_0),
-                    None => memtable.seek(|it| is_before(it, key, u64::MAX)),
-                };
-                behind.unwrap_or(at)
-            }
-        });
-        self.at
+        MemIter::new(self.keys(), range, direction)
     }
 }
 
@@ -583,11 +515,69 @@ mod tests {
             });
             while table.get(&key("b"), last).is_none_or(|it| it.sequence() < last) {
                 let newest = table.get(&key("b"), last).unwrap().sequence();
-                let found = table.get_by_order(b"b", newest).unwrap();
+                let found = table.in_skip_list(b"b").unwrap().around(newest).visible.unwrap();
                 assert_eq!((found.key(), found.sequence()), (&b"b"[..], newest));
                 let first = table.iter(&from_b, Direction::Forward).next().unwrap();
                 assert_eq!(first.key(), b"b");
             }
+        });
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn groups_in_any_order_give_the_sorted_versions(
+            names in proptest::collection::vec(0..60_u8, 1..if cfg!(miri) { 20 } else { 300 }),
+            group_len in 1..=GROUP_MAX,
+            is_reversed: bool,
+            shares_chain: bool,
+        ) {
+            let key_of = |name: u8| {
+                let mut key = key(&format!("{name:02}"));
+                key.hash *= u64::from(!shares_chain);
+                key
+            };
+            let new = |(sequence, name): (u64, &u8)| {
+                NewVersion::of_value(key_of(*name), sequence, Kind::Put, None, b"")
+            };
+            let versions: Vec<_> = (1..).zip(&names).map(new).collect();
+            let mut groups: Vec<_> = versions.chunks(group_len).collect();
+            if is_reversed {
+                groups.reverse();
+            }
+            let table = memtable();
+            groups.into_iter().for_each(|group| table.insert_all(group));
+
+            let mut wanted: Vec<_> =
+                (1..).zip(&names).map(|(sequence, name)| (format!("{name:02}"), sequence)).collect();
+            wanted.sort_by_key(|(name, sequence)| (name.clone(), std::cmp::Reverse(*sequence)));
+            assert_eq!(contents(&table, &StoredRange::all(), Direction::Forward), wanted);
+            wanted.reverse();
+            assert_eq!(contents(&table, &StoredRange::all(), Direction::Backward), wanted);
+            for new in &versions {
+                assert_eq!(table.get(&new.key, new.sequence).unwrap().sequence(), new.sequence);
+            }
+        }
+    }
+
+    #[test]
+    fn a_write_does_not_end_before_its_key_can_be_looked_up() {
+        let table = memtable();
+        let key = key("k");
+        // A later write has stopped between the skip list and the chain.
+        let later = NewVersion::of_value(key.clone(), 2, Kind::Put, None, b"");
+        let key_node = table.add(&later, key_links(2), || None);
+        assert!(table.keys().gap_of(b"k").insert(key_node).is_none());
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                table.insert(&key, 1, Kind::Put, None, b"");
+                assert_eq!(table.get(&key, 1).map(|it| it.sequence()), Some(1));
+            });
+            let bytes = table.bytes();
+            (0..10_000)
+                .take_while(|_| table.bytes() == bytes)
+                .for_each(|_| std::thread::yield_now());
+            (0..100).for_each(|_| std::thread::yield_now());
+            table.link_chain(key_node, key.hash);
         });
     }
 
@@ -606,12 +596,16 @@ mod tests {
     fn growing_and_cutting_in_one_edit_keeps_no_long_undos() {
         let table = Memtable::new(4096, &Arc::new(Budget::new(1 << 20)));
         let key = HashedKey::from(StoredKey::from_slice(b"k"));
-        table.insert_from(&key, 1, Kind::Put, None, Source::EditedValue(&[7; 700]));
+        let edit_to = |sequence, source| {
+            let put = NewVersion::of_value(key.clone(), sequence, Kind::Put, None, &[]);
+            table.insert_all(&[NewVersion { source, ..put }]);
+        };
+        edit_to(1, Source::EditedValue(&[7; 700]));
         let mut edit = ferrokit_engine::Edit::new();
         for _ in 0..10 {
             edit.resize(2000).resize(600);
         }
-        table.insert_from(&key, 2, Kind::Put, None, Source::Splices(edit.splices()));
+        edit_to(2, Source::Splices(edit.splices()));
         assert!(table.bytes() < 2000, "{} bytes", table.bytes());
         for (sequence, len) in [(1, 700), (2, 600)] {
             let node = table.get(&key, sequence).unwrap();

@@ -16,6 +16,7 @@ use crate::lookup::expiry_queue::{ExpiredVersion, QueuedExpiries};
 use crate::lookup::get_many::{GROUP_MAX, get_group};
 use crate::lookup::scan::{Scan, ScanEnd};
 use crate::lookup::{self, View};
+use crate::memtable;
 use crate::records::Kind;
 use crate::records::encoding::Reader;
 use crate::records::key::{HashedKey, StoredKey, StoredRange, user_key};
@@ -28,6 +29,18 @@ use crate::tree::snapshots::SnapshotPoint;
 /// The first byte of this engine's sweep cursors. The end of the sweep follows, with its length,
 /// and then the last key passed.
 const SWEEP_CURSOR: u8 = 1;
+
+/// Prefetches the newest versions of keys in the active memtable.
+pub(crate) fn prefetch(tree: &Tree, keyspace: KeyspaceId, keys: &[&[u8]]) {
+    for group in keys.chunks(memtable::GROUP_MAX) {
+        let view = tree.view.load();
+        let physical = view.keyspaces.physical(keyspace);
+        let valid = group.iter().filter(|key| key.len() <= tree.capabilities.max_key_bytes);
+        let hashes: SmallVec<[u64; memtable::GROUP_MAX]> =
+            valid.map(|key| HashedKey::new(physical, key).hash).collect();
+        view.active.prefetch(hashes.iter().copied());
+    }
+}
 
 /// The moment at which a read sees the data.
 #[derive(Clone, Copy)]

@@ -19,14 +19,23 @@ pub(crate) struct PhysicalKeyspace(pub(crate) u32);
 pub(crate) const KEYSPACE_BYTES: usize = 4;
 
 /// A stored key; short ones live on the stack.
-pub(crate) type StoredKey = SmallVec<[u8; 64]>;
+pub(crate) type StoredKey = SmallVec<[u8; INLINE_BYTES]>;
+const INLINE_BYTES: usize = 64;
 
 /// The stored key of `key` in `keyspace`.
+#[inline]
 pub(crate) fn stored_key(keyspace: PhysicalKeyspace, key: &[u8]) -> StoredKey {
-    let mut stored = StoredKey::with_capacity(KEYSPACE_BYTES + key.len());
-    stored.extend_from_slice(&keyspace.0.to_be_bytes());
-    stored.extend_from_slice(key);
-    stored
+    let prefix = keyspace.0.to_be_bytes();
+    let len = KEYSPACE_BYTES + key.len();
+    let mut bytes = [0; INLINE_BYTES];
+    match bytes.get_mut(..len).and_then(<[u8]>::split_first_chunk_mut) {
+        Some((of_keyspace, of_key)) => {
+            *of_keyspace = prefix;
+            of_key.copy_from_slice(key);
+            StoredKey::from_buf_and_len(bytes, len)
+        }
+        None => StoredKey::from_vec([&prefix, key].concat()),
+    }
 }
 
 /// The hash of a stored key. Filters, blocks and the pending commits are looked up by it.

@@ -19,13 +19,14 @@ use std::sync::{Arc, MutexGuard};
 use arc_swap::Guard;
 use ferrokit_engine::{CommitTicket, Durability, Error, ErrorKind, Result, Sequence};
 use ferrokit_storage::SpaceEffect;
+use smallvec::SmallVec;
 
 use super::tally::CountedWrite;
 use super::visible::ChangedKey;
 use super::{Tree, WriterState};
 use crate::lookup::View;
 use crate::manifest::TableRecord;
-use crate::memtable::Source;
+use crate::memtable::{GROUP_MAX, NewVersion, Source};
 use crate::records::Kind;
 use crate::records::key::HashedKey;
 use crate::records::keyspaces::KeyspaceMap;
@@ -85,6 +86,7 @@ impl Tree {
         let mut keyspaces = Arc::clone(&placed.view.keyspaces);
         let mut swaps = placed.view.swaps;
         let mut range_deletes = 0;
+        let mut group = Group::new();
         for (sequence, change) in (placed.first..).zip(changes) {
             match change {
                 LogChange::Clear { keyspace, fresh } => {
@@ -105,9 +107,12 @@ impl Tree {
                     range_deletes =
                         placed.view.active.delete_range(range, range_delete, placed.ticket);
                 }
-                keyed => self.insert(&placed, &keyspaces, sequence, &keyed),
+                keyed => {
+                    self.collect(&placed, &mut group, version_of(&keyspaces, sequence, &keyed))
+                }
             }
         }
+        self.insert(&placed, &group);
         if !Arc::ptr_eq(&keyspaces, &placed.view.keyspaces) {
             for binding in keyspaces.partitions.changes_since(&placed.view.keyspaces.partitions) {
                 copy_binding(&placed.view, placed.last, binding);
@@ -212,9 +217,11 @@ impl Tree {
         changes: impl Iterator<Item = LogChange<'a>>,
     ) -> (Sequence, CommitTicket) {
         let publishing = Publishing::new(self, placed);
+        let mut group = Group::new();
         for (sequence, change) in (placed.first..).zip(changes) {
-            self.insert(placed, &placed.view.keyspaces, sequence, &change);
+            self.collect(placed, &mut group, version_of(&placed.view.keyspaces, sequence, &change));
         }
+        self.insert(placed, &group);
         drop(publishing);
         self.cache.make_room();
         self.note_write(&placed.view);
@@ -224,48 +231,69 @@ impl Tree {
         (Sequence(placed.last), placed.ticket)
     }
 
-    /// Step 2 of one put or delete.
-    fn insert(
-        &self,
-        placed: &Placed,
-        keyspaces: &KeyspaceMap,
-        sequence: u64,
-        change: &LogChange<'_>,
-    ) {
-        let (keyspace, key, kind, expire_at, source) = match *change {
-            LogChange::Put { keyspace, key, value, expire_at } => {
-                (keyspace, key, Kind::Put, expire_at, Source::Value(value))
-            }
-            LogChange::Edited { keyspace, key, value, expire_at } => {
-                (keyspace, key, Kind::Put, expire_at, Source::EditedValue(value))
-            }
-            LogChange::Edit { edit, .. } => {
-                (edit.keyspace, edit.key, Kind::Put, edit.expire_at, Source::Splices(edit.splices))
-            }
-            LogChange::Delete { keyspace, key } | LogChange::Expired { keyspace, key } => {
-                (keyspace, key, Kind::Delete, None, Source::Value(&[]))
-            }
-            _ => return,
-        };
-        let physical = keyspaces.physical(keyspace);
-        if physical == UNBOUND {
-            // A delete in an unused keyspace has nothing to hide.
-            return;
+    /// Adds a version to a group, and inserts the group once it is full.
+    #[inline]
+    fn collect<'a>(&self, placed: &Placed, group: &mut Group<'a>, new: Option<NewVersion<'a>>) {
+        if let Some(new) = new {
+            group.push(new);
         }
-        let key = HashedKey::new(physical, key);
-        self.core.pending().note(key.hash, placed.ticket);
-        placed.view.active.insert_from(&key, sequence, kind, expire_at, source);
-        if kind == Kind::Put {
-            self.empty_ranges.cut(&key.key);
-        }
-        if expire_at.is_some()
-            && self.expires_on_time()
-            && placed.view.active.expiries.due.get() == expire_at
-        {
-            // The job may be sleeping for longer than that.
-            self.jobs.expire.wake();
+        if group.len() == GROUP_MAX {
+            self.insert(placed, group);
+            group.clear();
         }
     }
+
+    /// Step 2 of some puts and deletes.
+    fn insert(&self, placed: &Placed, group: &[NewVersion<'_>]) {
+        let memtable = &placed.view.active;
+        group.iter().for_each(|new| self.core.pending().note(new.key.hash, placed.ticket));
+        memtable.insert_all(group);
+        for new in group {
+            if new.kind == Kind::Put {
+                self.empty_ranges.cut(&new.key.key);
+            }
+            if new.expire_at.is_some()
+                && self.expires_on_time()
+                && memtable.expiries.due.get() == new.expire_at
+            {
+                // The job may be sleeping for longer than that.
+                self.jobs.expire.wake();
+            }
+        }
+    }
+}
+
+/// Versions that are inserted together.
+type Group<'a> = SmallVec<[NewVersion<'a>; GROUP_MAX]>;
+
+/// The version that a put or a delete makes.
+#[inline]
+fn version_of<'a>(
+    keyspaces: &KeyspaceMap,
+    sequence: u64,
+    change: &LogChange<'a>,
+) -> Option<NewVersion<'a>> {
+    let (keyspace, key, kind, expire_at, source) = match *change {
+        LogChange::Put { keyspace, key, value, expire_at } => {
+            (keyspace, key, Kind::Put, expire_at, Source::Value(value))
+        }
+        LogChange::Edited { keyspace, key, value, expire_at } => {
+            (keyspace, key, Kind::Put, expire_at, Source::EditedValue(value))
+        }
+        LogChange::Edit { edit, .. } => {
+            (edit.keyspace, edit.key, Kind::Put, edit.expire_at, Source::Splices(edit.splices))
+        }
+        LogChange::Delete { keyspace, key } | LogChange::Expired { keyspace, key } => {
+            (keyspace, key, Kind::Delete, None, Source::Value(&[]))
+        }
+        _ => return None,
+    };
+    let physical = keyspaces.physical(keyspace);
+    if physical == UNBOUND {
+        // A delete in an unused keyspace has nothing to hide.
+        return None;
+    }
+    Some(NewVersion { key: HashedKey::new(physical, key), sequence, kind, expire_at, source })
 }
 
 /// The map in which the keyspaces of all puts are bound.
@@ -297,7 +325,7 @@ fn bind<'a>(
 #[cold]
 fn copy_binding(view: &View, sequence: u64, binding: Binding) {
     let (key, kind, value) = binding.to_version();
-    view.active.insert_from(&key, sequence, kind, None, Source::Value(&value));
+    view.active.insert_all(&[NewVersion::of_value(key, sequence, kind, None, &value)]);
 }
 
 /// A write after step 1.

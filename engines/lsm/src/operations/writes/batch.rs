@@ -1,14 +1,14 @@
 //! Batches that read their keys first: those with edits, and all while entries are counted.
 
-use std::collections::HashMap;
-
 use ferrokit_engine::{Durability, KeyEdit, KeyspaceId, Result, WriteBatch, WriteOptions, Written};
 use ferrokit_storage::SpaceEffect;
+use foldhash::{HashMap, HashMapExt};
 
 use super::edits::change_of_edit;
 use super::newest::{Needs, Newest, TableRead, Unread, read_tables};
 use super::{KeyChange, must_read_first, written};
 use crate::lookup::View;
+use crate::memtable::GROUP_MAX;
 use crate::records::key::HashedKey;
 use crate::records::wal::LogChange;
 use crate::tree::admission::{effect_of, room};
@@ -57,11 +57,17 @@ impl<'b> Batch<'b> {
         let reads_all = must_read_first(tree)
             || tree.may_hide_expiry(self.writes.iter().map(|op| op.keyspace()));
         let skipped = if reads_all { 0 } else { self.writes.len() };
-        let mut stored = HashMap::new();
-        for (index, name) in self.names().enumerate().skip(skipped) {
+        let key_of =
+            |(keyspace, key): Name<'_>| HashedKey::new(view.keyspaces.physical(keyspace), key);
+        let keys: Vec<_> = self.names().skip(skipped).map(key_of).collect();
+        let mut stored = HashMap::with_capacity(keys.len());
+        for ((index, name), key) in self.names().enumerate().skip(skipped).zip(&keys) {
+            let at = index - skipped;
+            if at % GROUP_MAX == 0 {
+                view.active.prefetch(keys.iter().skip(at).take(GROUP_MAX).map(|key| key.hash));
+            }
             let physical = view.keyspaces.physical(name.0);
-            let key = HashedKey::new(physical, name.1);
-            match Newest::find(tree, &view, physical, &key, table_reads.get(&name)) {
+            match Newest::find(tree, &view, physical, key, table_reads.get(&name)) {
                 Ok(newest) => stored.extend(newest.map(|newest| (name, newest))),
                 Err(Unread) if index < self.writes.len() => unread.push((name, Needs::Existence)),
                 Err(Unread) => unread.push((name, Needs::Length)),
@@ -91,18 +97,30 @@ impl<'b> Batch<'b> {
         }
         let (sequence, mut ticket) =
             tree.apply(&mut writer, changes.iter().map(|it| it.change), self.durability)?;
-        let view_after = tree.view.load();
-        let mut replaced = HashMap::new();
-        for (name, change) in self.names().zip(&changes) {
-            let earlier = replaced.insert(name, change.len.map(Replaced::in_batch));
-            let old = earlier.unwrap_or_else(|| stored.get(&name).map(|newest| newest.replaced()));
-            writer.count_write(&view_after, &counted(name, old, change.len));
+        if reads_all {
+            self.count(&mut writer, &stored, &changes);
         }
         if !self.edits.is_empty() {
             // The result shows that the edited keys were present.
             ticket = ticket.join(tree.core.pending().ticket_all()).join(view.keyspaces.ticket);
         }
         Ok(Some(Written { existed: None, sequence: Some(sequence), ticket }))
+    }
+
+    /// Counts the entries that the applied `changes` have added and removed.
+    fn count(
+        &self,
+        writer: &mut WriterState,
+        stored: &HashMap<Name<'b>, Newest<'_>>,
+        changes: &[KeyChange<'_>],
+    ) {
+        let view = self.tree.view.load();
+        let mut replaced = HashMap::new();
+        for (name, change) in self.names().zip(changes) {
+            let earlier = replaced.insert(name, change.len.map(Replaced::in_batch));
+            let old = earlier.unwrap_or_else(|| stored.get(&name).map(|newest| newest.replaced()));
+            writer.count_write(&view, &counted(name, old, change.len));
+        }
     }
 
     /// The keys of the puts and deletes, then those of the edits.
