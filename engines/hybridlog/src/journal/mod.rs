@@ -21,8 +21,8 @@ use self::format::{Encoder, Head};
 use crate::primitive::{AtomicU64, Ordering};
 use crate::store::operations::scratch::Scratch;
 
-/// A value of this length goes from a batch straight to the log.
-const UNCOPIED_BYTES_MIN: usize = 64 << 10;
+/// A value of this length goes from a batch straight to the log. Shorter parts are slower to sum.
+const UNCOPIED_BYTES_MIN: usize = 2 << 10;
 
 /// Returns the maximum overhead of a record with `changes` changes, beyond keys and values, in any
 /// format.
@@ -192,6 +192,14 @@ impl Journal {
     /// Those of [`Log::trim`].
     pub(crate) fn trim(&self) -> Result<()> {
         self.log().trim(LogPosition(self.covered.load(Ordering::Relaxed)))
+    }
+
+    /// As [`trim`](Self::trim), but keeps so many files for reuse until the next one.
+    ///
+    /// # Errors
+    /// Those of [`Log::trim`].
+    pub(crate) fn trim_recycling(&self, spares_max: usize) -> Result<()> {
+        self.log().trim_recycling(LogPosition(self.covered.load(Ordering::Relaxed)), spares_max)
     }
 
     /// Returns the bytes of the log that no checkpoint covers yet.

@@ -124,6 +124,23 @@ impl Store {
         operation: &'static str,
         mut body: impl FnMut(&Guard<'_>, &ColdAnswers) -> Attempt<T>,
     ) -> Result<T> {
+        self.run_past_damage_in_job(tiers, operation, |guard, answers| {
+            // The job drops records by its answers, so it must not guess.
+            match answers.cuts().next() {
+                Some(cut) => Err(Interrupt::Failed(cut.clone())),
+                None => body(guard, answers),
+            }
+        })
+    }
+
+    /// As [`run_in_job`](Self::run_in_job), but a key behind the damage of a chain counts as lost,
+    /// as it does for a caller's put.
+    pub(crate) fn run_past_damage_in_job<T>(
+        &self,
+        tiers: &Tiers,
+        operation: &'static str,
+        mut body: impl FnMut(&Guard<'_>, &ColdAnswers) -> Attempt<T>,
+    ) -> Result<T> {
         let mut answers = ColdAnswers::default();
         loop {
             match self.attempt(operation, |guard| body(guard, &answers)) {
@@ -135,10 +152,6 @@ impl Store {
                 }
                 Err(Interrupt::Cold(requests)) => {
                     block_on(self.read_records(requests, &mut answers))?;
-                    // The job drops records by its answers, so it must not guess.
-                    if let Some(cut) = answers.cuts().next() {
-                        return Err(cut.clone());
-                    }
                 }
                 Err(Interrupt::Expired(keys)) => {
                     for (physical, key) in keys {

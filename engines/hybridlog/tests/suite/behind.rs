@@ -17,6 +17,7 @@ use ferrokit_storage::Host;
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 
 use crate::common::{get_many, sweep};
+use crate::damage;
 use crate::many_keys::{Modelled, large_index, small_index};
 use crate::support::{KS, MEMORY, OS, config, stat};
 
@@ -318,6 +319,26 @@ fn a_checkpoint_lets_the_index_grow_for_the_values_that_it_stores() {
     assert!(stat(&case.engine, "index_bytes") > index_bytes);
     assert!(lock(&case.cache.unstored).is_empty());
     assert!(keys.iter().all(|key| case.get(key).as_ref() == Some(&case.values[key])));
+}
+
+/// While entries are counted, storing a value reads the record that it replaces.
+#[test]
+fn a_checkpoint_stores_a_value_whose_old_record_is_damaged() {
+    let key = damage::key(200);
+    let value = damage::value(200, 2);
+    let zero = |bytes: &mut [u8], at: usize| bytes[at / 512 * 512..][..512].fill(0);
+    let host = damage::changed(&damage::closed(&config()), &value, zero).host();
+    let engine = HybridLogEngine::open(&host, config()).unwrap();
+    // The count fails at the damage, or passes it. Either way it has begun.
+    host.wait(engine.as_inventory().unwrap().count()).ok();
+    let cache = Arc::new(Cache::default());
+    engine.attach(KS, Arc::clone(&cache) as _).unwrap();
+    let values = Values::from([(key.clone(), value)]);
+    let mut case = Case { host, engine, cache, values, options: OS };
+    assert!(case.edit(&key, Edit::new().write(0, b"a")).unwrap());
+    case.host.wait(case.engine.as_checkpoint().unwrap().flush()).unwrap();
+    assert!(lock(&case.cache.unstored).is_empty());
+    assert_eq!(case.get(&key).as_ref(), Some(&case.values[&key]));
 }
 
 #[test]

@@ -17,11 +17,11 @@ use ferrokit_storage::{Fs, OpenMode};
 const KEYS: u64 = 1500;
 const SYNCED: WriteOptions = WriteOptions::with_durability(Durability::Synced);
 
-fn key(n: u64) -> Vec<u8> {
+pub(crate) fn key(n: u64) -> Vec<u8> {
     format!("key:{n:08}").into_bytes()
 }
 
-fn value(n: u64, round: u64) -> Vec<u8> {
+pub(crate) fn value(n: u64, round: u64) -> Vec<u8> {
     format!("{n}/{round}/").repeat(10).into_bytes()
 }
 
@@ -163,7 +163,7 @@ const FEW_KEYS: u64 = 400;
 const LONG_VALUE: [u8; 5000] = [b'#'; 5000];
 
 /// A closed store with two values of each key, and a long value.
-fn closed(config: &HybridLogConfig) -> SimMachine {
+pub(crate) fn closed(config: &HybridLogConfig) -> SimMachine {
     let machine = SimMachine::new(1);
     let host = machine.host();
     for round in 1..=2 {
@@ -179,7 +179,11 @@ fn closed(config: &HybridLogConfig) -> SimMachine {
 }
 
 /// Returns a copy in which `change` has got the last segment with `text`, and its offset there.
-fn changed(sound: &SimMachine, text: &[u8], change: impl Fn(&mut [u8], usize)) -> SimMachine {
+pub(crate) fn changed(
+    sound: &SimMachine,
+    text: &[u8],
+    change: impl Fn(&mut [u8], usize),
+) -> SimMachine {
     let machine = sound.crash(CrashMode::KeepAll);
     let fs = machine.host().fs;
     for path in files(&*fs, "data").iter().rev().filter(|path| path.contains("segment-")) {

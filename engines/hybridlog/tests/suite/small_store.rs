@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ferrokit_conformance::Rng;
 use ferrokit_engine::{ErrorKind, KvEngine, KvEngineExt, Result, WriteBatch};
@@ -67,6 +68,42 @@ fn steady_overwrites_stay_within_100_mb_of_disk() {
     for (key, byte) in bytes.into_iter().enumerate() {
         let value = host.wait(engine.get(KS, &key.to_le_bytes())).unwrap();
         assert_eq!(value.unwrap(), [byte; VALUE_BYTES]);
+    }
+}
+
+#[test]
+fn a_busy_journal_reuses_its_files_and_gives_them_up_when_it_rests() {
+    // A batch has 100 kB, so these are 100 MB/s and 1 MB/s.
+    for (pause_ms, is_busy) in [(1, true), (100, false)] {
+        let machine = SimMachine::new(3);
+        let host = machine.host();
+        let engine = open(&host);
+        let spares = || {
+            let files = host.fs.list("data/log").unwrap();
+            files.iter().filter(|file| file.name.starts_with("spare-")).count()
+        };
+        let keys = Vec::from_iter(0..BATCH);
+        let mut spares_max = 0;
+        for turn in 0.. {
+            put(&host, &engine, &keys, turn as u8).unwrap();
+            machine.clock().advance(Duration::from_millis(pause_ms));
+            host.settle();
+            spares_max = spares_max.max(spares());
+            let has_run_long = turn > if is_busy { 3000 } else { 800 };
+            if has_run_long && spares() == spares_max || turn > 5000 {
+                break;
+            }
+        }
+        assert_eq!(spares() > 2, is_busy, "{} spare files, {spares_max} at most", spares());
+
+        // Too few bytes to use up a spare file, but enough to wake the job.
+        for turn in 0..3 {
+            machine.clock().advance(Duration::from_secs(10));
+            let keys = Vec::from_iter((turn + 1) * 1000..(turn + 2) * 1000);
+            put(&host, &engine, &keys, 0).unwrap();
+            host.settle();
+        }
+        assert!(spares() <= 2, "{} spare files", spares());
     }
 }
 

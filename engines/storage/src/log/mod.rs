@@ -447,7 +447,17 @@ impl Log {
     /// # Errors
     /// `Io`. The log itself is not harmed.
     pub fn trim(&self, before: LogPosition) -> Result<()> {
-        self.shared.trim(before)?;
+        self.trim_recycling(before, self.shared.config.recycle_segments)
+    }
+
+    /// As [`trim`](Self::trim), but keeps up to `spares_max` files for reuse, in place of
+    /// [`LogConfig::recycle_segments`]. A new file costs the system a cleared page for each page that
+    /// is written. The next trim removes the files beyond its own limit.
+    ///
+    /// # Errors
+    /// As `trim`.
+    pub fn trim_recycling(&self, before: LogPosition, spares_max: usize) -> Result<()> {
+        self.shared.trim(before, spares_max)?;
         self.commits.wake();
         Ok(())
     }
@@ -458,6 +468,11 @@ impl Log {
     pub fn limit_segments(&self, bytes: u64) {
         let bytes = bytes.clamp(SEGMENT_BYTES_MIN, self.shared.config.segment_bytes);
         self.shared.segment_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the size that segments grow to.
+    pub fn segment_bytes(&self) -> u64 {
+        self.shared.full_file_bytes()
     }
 
     /// Returns a reader that starts at `from`, or at the end of the log for `None`. While the

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use ferrokit_engine::{Durability, Error, ErrorKind, Result};
 use ferrokit_primitives::lock;
 
-use super::segment::{Segment, Segments};
+use super::segment::{Segment, Segments, Spare};
 use super::state::LogState;
 use super::{Log, LogPosition};
 
@@ -34,7 +34,7 @@ impl Log {
 }
 
 impl LogState {
-    pub(super) fn trim(&self, before: LogPosition) -> Result<()> {
+    pub(super) fn trim(&self, before: LogPosition, spares_max: usize) -> Result<()> {
         let _trimming = lock(&self.trimming);
         self.finish_handover()?;
         {
@@ -51,10 +51,25 @@ impl LogState {
         // Oldest first, so that a crash never leaves a hole. After a failure the segment stays in
         // the queue, and the next trim begins with it.
         while let Some(segment) = self.oldest_trimmed() {
-            self.give_up(&segment)?;
+            self.give_up(&segment, spares_max)?;
             self.segments().trimmed.pop_front();
         }
+        // The preparer would make the last one again.
+        while let Some(spare) = self.take_spare_beyond(spares_max.max(1)) {
+            if let Err(error) = self.store.fs.remove_file(&spare.path)
+                && !matches!(self.store.fs.exists(&spare.path), Ok(false))
+            {
+                // No erasure would find a file that is in no list.
+                self.segments().spares.push(spare);
+                return Err(error);
+            }
+        }
         Ok(())
+    }
+
+    fn take_spare_beyond(&self, kept: usize) -> Option<Spare> {
+        let spares = &mut self.segments().spares;
+        if spares.len() > kept { spares.pop() } else { None }
     }
 
     fn oldest_trimmed(&self) -> Option<Segment> {
@@ -63,7 +78,7 @@ impl LogState {
 
     /// Recycles or removes a segment's file. A missing file is no error: an earlier trim may have
     /// failed after removing it.
-    fn give_up(&self, segment: &Segment) -> Result<()> {
+    fn give_up(&self, segment: &Segment, spares_max: usize) -> Result<()> {
         let is_done = |result: Result<()>| match result {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
             result => result.map(|()| true),
@@ -72,7 +87,7 @@ impl LogState {
         let path = store.segment_path(segment.start);
         let is_to_be_erased = segment.start < self.segments().recycled_from;
         let recycles = !is_to_be_erased
-            && self.segments().spares.len() < self.config.recycle_segments
+            && self.segments().spares.len() < spares_max
             && segment.file_bytes == self.full_file_bytes()
             && self.fullness().is_none();
         if !recycles {

@@ -13,6 +13,7 @@ use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{LogPosition, Progress, ReserveLoan};
 
 use super::checkpoint::{Checkpoint, RunningCheckpoint};
+use super::recycling::Recycling;
 use crate::disk::checkpoint_file::{file_name, index_name};
 use crate::disk::cold_index_file;
 use crate::disk::partitions_file::{self, PartitionNames};
@@ -72,6 +73,9 @@ pub(crate) struct Checkpointer {
     pinned_page: Option<u64>,
     /// What this opening has last written to `PARTITIONS`.
     saved_names: Option<PartitionNames>,
+    /// How many segments of the log the last interval has filled; 0 if a request has ended it early.
+    filled_segments: usize,
+    recycling: Recycling,
 }
 
 impl Checkpointer {
@@ -85,7 +89,7 @@ impl Checkpointer {
     /// segments, for the present size of the store.
     pub(crate) fn schedule(&self, disk: DiskStore<'_>) {
         let configured = disk.tiers.config.checkpoint_bytes;
-        let interval = interval_bytes(longest_interval_bytes(disk), disk.live_bytes_max());
+        let interval = present_interval_bytes(disk);
         // A power of two rarely changes, and only files of the present size are recycled.
         disk.journal.log().limit_segments(match interval < configured {
             true => 1 << (interval / SEGMENTS_PER_INTERVAL).ilog2(),
@@ -98,6 +102,10 @@ impl Checkpointer {
     }
 
     fn begin_interval(&mut self, disk: DiskStore<'_>) {
+        // A checkpoint on request is often meant to free space.
+        let filled_bytes =
+            if disk.journal.is_checkpoint_due() { present_interval_bytes(disk) } else { 0 };
+        self.filled_segments = filled_bytes.div_ceil(disk.journal.log().segment_bytes()) as usize;
         self.interval_start = disk.journal.log().end();
         self.schedule(disk);
     }
@@ -175,7 +183,8 @@ impl Checkpointer {
         }
         let is_running = u64::from(self.is_running());
         disk.tiers.counters.checkpoint_running.store(is_running, Ordering::Relaxed);
-        progress
+        let progress = progress?;
+        self.recycling.step(disk).map(|()| progress)
     }
 
     fn advance(&mut self, disk: DiskStore<'_>) -> Result<Progress> {
@@ -250,7 +259,7 @@ impl Checkpointer {
         }
         self.save_partition_names(tiers, checkpoint.facts.partition_names());
         journal.note_covered(checkpoint.facts.replay_from);
-        journal.trim()?;
+        self.recycling.trim(disk, self.filled_segments)?;
         let first_kept = checkpoint.facts.begin_page.min(self.pinned_page.unwrap_or(u64::MAX));
         tiers.segments.remove_before(first_kept)?;
         let Some(older) = older else { return Ok(()) };
@@ -338,6 +347,10 @@ fn longest_interval_bytes(disk: DiskStore<'_>) -> u64 {
     (configured * record_bytes.min(SHORT_RECORD_BYTES) / SHORT_RECORD_BYTES)
         .max(shortest)
         .min(configured)
+}
+
+fn present_interval_bytes(disk: DiskStore<'_>) -> u64 {
+    interval_bytes(longest_interval_bytes(disk), disk.live_bytes_max())
 }
 
 /// The bytes of log between two checkpoints of a store with so many live bytes.

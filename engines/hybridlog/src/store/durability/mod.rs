@@ -8,6 +8,7 @@ pub(crate) mod backup;
 pub(crate) mod checkpoint;
 pub(crate) mod checkpointer;
 pub(crate) mod recovery;
+mod recycling;
 mod reindexing;
 pub(crate) mod replay;
 mod syncs;

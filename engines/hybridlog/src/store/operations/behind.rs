@@ -205,11 +205,13 @@ impl Store {
     /// Stores some values, in the upkeep job.
     ///
     /// # Errors
-    /// As [`run_in_job`](Self::run_in_job).
+    /// As [`run_past_damage_in_job`](Self::run_past_damage_in_job).
     pub(crate) fn continue_drain(&self, tiers: &Tiers, drain: &mut Drain) -> Result<()> {
         let left = drain.keys.len().saturating_sub(STORED_PER_STEP);
         drain.keys.drain(left..).try_for_each(|key| {
-            self.run_in_job(tiers, OPERATION, |guard, cold| self.store_value(guard, cold, &key))
+            self.run_past_damage_in_job(tiers, OPERATION, |guard, cold| {
+                self.store_value(guard, cold, &key)
+            })
         })
     }
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 use crate::store::tiers::Tiers;
 
 #[derive(Default)]
-pub(super) struct Alarm(Option<Pin<Box<dyn Future<Output = ()> + Send>>>);
+pub(crate) struct Alarm(Option<Pin<Box<dyn Future<Output = ()> + Send>>>);
 
 impl Alarm {
     /// Wakes the job after `delay`, unless the alarm is set already.
-    pub(super) fn set(&mut self, tiers: &Tiers, delay: Duration) {
+    pub(crate) fn set(&mut self, tiers: &Tiers, delay: Duration) {
         if tiers.host.background.is_stepped() {
             // In a simulation, a pending timer would advance the clock.
             return;

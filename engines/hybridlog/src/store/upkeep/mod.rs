@@ -23,7 +23,7 @@
 //! | [`erasure`] | removing the bytes of cleared keyspaces from all files |
 //! | [`device_space`] | the reserve, and freeing space on a full device |
 
-mod alarm;
+pub(crate) mod alarm;
 mod cleared_garbage;
 mod clearing;
 mod damaged_records;

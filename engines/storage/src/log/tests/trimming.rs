@@ -67,6 +67,21 @@ fn a_reader_holds_back_trimming_and_trimmed_files_are_recycled() {
 }
 
 #[test]
+fn further_spare_files_stay_until_the_next_trim() {
+    let machine = SimMachine::new(2);
+    let (log, _) = open(&machine).unwrap();
+    for index in 0..60u8 {
+        let ticket = append(&log, &[index; 600], Durability::Synced);
+        machine.host().wait(log.committed(ticket)).unwrap();
+    }
+    let spares = || log.shared.store.find().unwrap().spares.len();
+    log.trim_recycling(log.end(), 5).unwrap();
+    assert_eq!(spares(), 5);
+    log.trim(log.end()).unwrap();
+    assert_eq!(spares(), 2);
+}
+
+#[test]
 fn every_cut_of_trimming_leaves_a_log() {
     let build = || {
         let machine = SimMachine::new(9);
