@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 use ferrokit_protocol::refusal::{Refusal, RefusalKind, Result};
 use ferrokit_protocol::score::parse_sort_weight;
 use ferrokit_work::Holding;
+use smallvec::SmallVec;
 
 use crate::algorithms::paced;
 use crate::collection::scored::{self, window};
@@ -22,6 +23,13 @@ use crate::write_path::transaction::KeySet;
 
 const NOT_A_NUMBER: Refusal =
     Refusal::text("ERR One or more scores can't be converted into double");
+
+/// The keys that a pattern names are announced to the engine for so many elements at a time.
+const PREFETCHED_ELEMENTS: usize = 16;
+/// A longer key would take more time to make and hash than its prefetch saves.
+const SHORT_KEY_BYTES: usize = 64;
+
+type NamedKey = SmallVec<[u8; SHORT_KEY_BYTES]>;
 
 /// Receives the results of a sort, and can end it. A pattern that names no value gives `None`.
 pub type VisitSorted<'a> = dyn FnMut(Option<&[u8]>) -> ControlFlow<()> + Send + 'a;
@@ -135,8 +143,9 @@ async fn visit_results(
 ) -> Result<()> {
     const ITSELF: &[&[u8]] = &[b"#"];
     let patterns = if options.get.is_empty() { ITSELF } else { options.get.as_slice() };
-    for element in elements {
+    for (index, element) in elements.iter().enumerate() {
         for pattern in patterns {
+            look_ahead(db, pattern, elements, index);
             let flow = match *pattern {
                 b"#" => visit(Some(element)),
                 _ => visit(look_up(db, pattern, element).await?.as_deref()),
@@ -220,13 +229,17 @@ impl Weight {
 
 async fn put_in_order(
     db: &mut Db<'_>,
-    elements: Vec<Vec<u8>>,
+    mut elements: Vec<Vec<u8>>,
     options: &SortOptions<'_>,
     memory: &mut Holding,
 ) -> Result<Vec<Vec<u8>>> {
     memory.add(elements.len() * size_of::<(Weight, Vec<u8>)>())?;
     let mut weighted = Vec::with_capacity(elements.len());
-    for element in elements {
+    for index in 0..elements.len() {
+        if let SortBy::Pattern(pattern) = options.by {
+            look_ahead(db, pattern, &elements, index);
+        }
+        let element = std::mem::take(&mut elements[index]);
         let weight = match (options.by, options.is_alphabetic) {
             (SortBy::Nothing, _) | (SortBy::Element, true) => Weight::Number(0),
             (SortBy::Element, false) => Weight::parse(&element)?,
@@ -250,6 +263,21 @@ async fn put_in_order(
     Ok(weighted.into_iter().map(|(_, element)| element).collect())
 }
 
+/// Comes before the lookup for the element at `index`. Now and then it announces the next keys, so
+/// that the waits for their memory overlap.
+#[inline]
+fn look_ahead(db: &Db<'_>, pattern: &[u8], elements: &[Vec<u8>], index: usize) {
+    if !index.is_multiple_of(PREFETCHED_ELEMENTS) {
+        return;
+    }
+    let next = elements[index..].iter().take(PREFETCHED_ELEMENTS);
+    let short = next.filter(|element| pattern.len() + element.len() <= SHORT_KEY_BYTES);
+    let keys: Vec<NamedKey> = short.filter_map(|it| Some(substitute(pattern, it)?.0)).collect();
+    let keys: SmallVec<[_; PREFETCHED_ELEMENTS]> = keys.iter().map(NamedKey::as_slice).collect();
+    db.store.engine().prefetch(db.place(), &keys);
+    db.store.prefetch_accesses(db.keyspace, &keys);
+}
+
 /// Returns the value that a pattern names. A key of the wrong type counts as absent.
 async fn look_up(db: &mut Db<'_>, pattern: &[u8], element: &[u8]) -> Result<Option<Vec<u8>>> {
     let Some((key, field)) = substitute(pattern, element) else { return Ok(None) };
@@ -265,14 +293,16 @@ async fn look_up(db: &mut Db<'_>, pattern: &[u8], element: &[u8]) -> Result<Opti
 }
 
 /// Returns the key and the field that a pattern names for an element.
-fn substitute<'p>(pattern: &'p [u8], element: &[u8]) -> Option<(Vec<u8>, Option<&'p [u8]>)> {
+fn substitute<'p>(pattern: &'p [u8], element: &[u8]) -> Option<(NamedKey, Option<&'p [u8]>)> {
     let star = pattern.iter().position(|byte| *byte == b'*')?;
     let prefix = &pattern[..star];
     let rest = &pattern[star + 1..];
     // An arrow without a byte behind it is part of the key.
     let arrow = rest.windows(3).position(|bytes| bytes.starts_with(b"->"));
     let suffix = &rest[..arrow.unwrap_or(rest.len())];
-    Some(([prefix, element, suffix].concat(), arrow.map(|arrow| &rest[arrow + 2..])))
+    let mut key = NamedKey::with_capacity(prefix.len() + element.len() + suffix.len());
+    [prefix, element, suffix].into_iter().for_each(|part| key.extend_from_slice(part));
+    Some((key, arrow.map(|arrow| &rest[arrow + 2..])))
 }
 
 #[cfg(test)]
@@ -286,7 +316,7 @@ mod tests {
             ("a*b->c->d", "a7b", Some("c->d")),
             ("a->b*->", "a->b7->", None),
         ] {
-            let expected = (key.as_bytes().to_vec(), field.map(str::as_bytes));
+            let expected = (key.as_bytes().into(), field.map(str::as_bytes));
             assert_eq!(substitute(pattern.as_bytes(), b"7"), Some(expected));
         }
         assert_eq!(substitute(b"constant", b"7"), None);

@@ -30,18 +30,19 @@ impl Store {
             self.tell_expired().await?;
             self.write_scan_cursors().await;
         }
+        // It changes no data, so a replica and a paused store do it too.
+        let of_pages = self.store_idle_pages().await;
         if self.expiry_schedule().is_paused() {
-            return Ok(());
+            return of_pages;
         }
         let of_keys = match self.usable_expiry_index() {
             Some(_) => self.remove_expired_keys(budget).await.map(drop),
             None => self.search_expired_keys(budget).await,
         };
         if self.is_replica() {
-            return of_keys;
+            return of_keys.and(of_pages);
         }
         let of_fields = self.expire_fields().await;
-        let of_pages = self.store_idle_pages().await;
         of_keys.and(of_fields).and(of_pages).and(self.reclaim_for_a_while().await)
     }
 
