@@ -1,10 +1,10 @@
 """What applications send, as templates of requests.
 
 These are not the loads of the benchmarks. They mix commands, favour some keys, and vary the size of values.
-The commands of modules are left out: code that never runs here is optimized as without a profile, but code that
-runs only a little is optimized for size.
+The commands of modules are left out: code that never runs here is optimized as without a profile.
 
     {key}, {item}   a number, mostly a low one
+    {member}        one of some hundred numbers
     {few}           one of a few numbers
     {number}        any number
     {word}          a short text
@@ -17,6 +17,7 @@ import string
 from harness.connection import Request
 
 KEYS = 60_000
+MEMBERS = 400
 VALUE_BYTES = [8, 24, 24, 60, 60, 150, 150, 150, 400, 400, 900, 3000]
 
 UNLOCK = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
@@ -27,7 +28,7 @@ ENQUEUE = (
 SCRIPTS = {"{unlock}": UNLOCK, "{enqueue}": ENQUEUE}
 
 # Each template has its weight. Commands that are separated by ` ; ` are sent together.
-APPLICATIONS: dict[str, dict[str, int]] = {
+APPLICATIONS: dict[str, dict[str, float]] = {
     "cache": {
         "GET page:{key}": 12,
         "SET page:{key} {value}": 5,
@@ -93,7 +94,51 @@ APPLICATIONS: dict[str, dict[str, int]] = {
         "XADD audit:{few} * user {item}": 2,
         "XREVRANGE log:{few} + - COUNT 5": 1,
         "XREADGROUP GROUP workers worker:{few} COUNT 8 NOACK STREAMS audit:{few} >": 1,
+        "XREADGROUP GROUP auditors auditor:{few} COUNT 2 STREAMS audit:{few} >": 0.5,
+        "XPENDING audit:{few} auditors - + 5 ; XACK audit:{few} auditors {number}-0": 0.5,
+        "XRANGE log:{few} - + COUNT 20": 0.5,
         "PUBLISH news:{few} {value}": 1,
+    },
+    "groups": {
+        "SADD club:{few} m{member} m{member} ; SREM club:{few} m{member}": 4,
+        "SADD guests m{member} ; SADD numbers:{few} {member}": 2,
+        "SMISMEMBER club:{few} m{member} m{member} m{member} m{member}": 2,
+        "SINTERCARD 2 club:{few} guests": 0.2,
+        "SDIFF club:{few} guests": 0.1,
+        "SUNION tags:{key} tags:{key}": 1,
+        "SRANDMEMBER readers:{few} 12": 1,
+        "SSCAN readers:{few} {item}": 1,
+        "SPOP tags:{key}": 1,
+        "SORT numbers:{few} LIMIT 0 10": 0.1,
+    },
+    "reports": {
+        "ZADD day:{few} {number} m{member} {few} m{member}": 4,
+        "ZADD top:{few} {number} m{member} ; ZREMRANGEBYRANK top:{few} 0 -41": 2,
+        "ZMSCORE scores:{few} player:{item} player:{item} player:{item}": 2,
+        "ZRANGE top:{few} 0 -1 WITHSCORES": 1,
+        "ZREVRANGEBYSCORE scores:{few} {number} -inf WITHSCORES LIMIT 0 40": 1,
+        "ZCOUNT scores:{few} {number} +inf": 1,
+        "ZREVRANK day:{few} m{member}": 1,
+        "ZRANGESTORE best:{few} scores:{few} 0 199": 0.1,
+        "ZUNIONSTORE week 2 day:{few} top:{few}": 0.1,
+        "ZINTER 2 day:{few} top:{few}": 0.2,
+        "ZSCAN day:{few} {item}": 0.5,
+        "ZMPOP 2 due:{key} top:{few} MIN": 1,
+    },
+    "upkeep": {
+        "SCAN 0 MATCH user:* COUNT 30": 0.5,
+        "EXISTS page:{key} user:{key} views:{key} tags:{key}": 2,
+        "TYPE user:{key} ; PTTL user:{key}": 2,
+        "GETEX page:{key} EX 600": 2,
+        "APPEND trail:{key} {word} ; GETRANGE trail:{key} 0 15": 2,
+        "UNLINK trail:{key} recent:{key}": 1,
+        "HSCAN directory:{few} {item}": 1,
+        "HEXISTS user:{key} cart ; HKEYS user:{key}": 1,
+        "HSET otp:{key} code {word} ; HEXPIRE otp:{key} 600 FIELDS 1 code": 2,
+        "WATCH page:{key} ; MULTI ; HSETNX user:{key} since {number} ; SET page:{key} {word} ; EXEC": 2,
+        "LINDEX jobs:{few} {member} ; LPOS recent:{key} {word}": 1,
+        "LMPOP 2 recent:{key} jobs:{few} LEFT": 1,
+        "BITCOUNT seen:{few} ; PFCOUNT visitors:{few}": 0.5,
     },
     "scripts": {
         "SET lock:{key} {few} NX PX 30000": 1,
@@ -102,7 +147,13 @@ APPLICATIONS: dict[str, dict[str, int]] = {
     },
 }
 FEW = 4
-PREPARATION: list[Request] = [["XGROUP", "CREATE", f"audit:{few}", "workers", "$", "MKSTREAM"] for few in range(FEW)]
+PREPARATION: list[Request] = [
+    ["XGROUP", "CREATE", f"audit:{few}", group, "$", "MKSTREAM"]
+    for few in range(FEW)
+    for group in ["workers", "auditors"]
+]
+# These go on if their keys are evicted.
+CACHING = ["cache", "counters", "sessions"]
 
 
 class Fields(dict[str, object]):
@@ -123,6 +174,8 @@ class Fields(dict[str, object]):
         match name:
             case "key" | "item":
                 return int(KEYS * self.dice.random() ** 2)
+            case "member":
+                return self.dice.randrange(MEMBERS)
             case "few":
                 return self.few
             case "number":
