@@ -609,6 +609,19 @@ fn a_cache_is_measured_at_its_limit() {
 }
 
 #[test]
+fn loads_run_in_each_setup() {
+    for setup in ["cluster", "tls", "replica", "full"] {
+        let arguments = format!("--loads mset,eval --setup {setup} --turns 1 --rounds 1");
+        let (_, lines) = loads(setup, &arguments);
+        let runs = of(&lines, "server");
+        assert!(runs.len() >= 2, "{setup}");
+        assert_eq!(runs[0]["workload"], format!("mset/cpu/{setup}"));
+        let evicted = runs[0]["evicted_keys"].as_u64().unwrap_or(0);
+        assert_eq!(evicted > 0, setup == "full", "{setup}: {evicted} keys were evicted");
+    }
+}
+
+#[test]
 fn a_load_whose_writes_are_lost_ends_with_an_error() {
     let server = ferrokit_server();
     let evicts = "ferrokit=--maxmemory 1mb --maxmemory-policy allkeys-random";

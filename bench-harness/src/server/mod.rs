@@ -26,6 +26,7 @@
 
 pub mod args;
 pub(crate) mod capacity;
+mod certificate;
 mod check;
 mod client;
 pub(crate) mod cluster;

@@ -315,7 +315,7 @@ fn port_after(text: &str, prefix: &str) -> Option<u16> {
 }
 
 /// A port that is free at this moment.
-fn free_port() -> Result<u16> {
+pub(super) fn free_port() -> Result<u16> {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
         .and_then(|listener| listener.local_addr())
         .map(|address| address.port())

@@ -6,6 +6,7 @@ use ferrokit_engine::{Error, Result};
 use super::catalog;
 use super::figures::Measure;
 use super::load::Load;
+use super::setup::Setup;
 use super::template::VALUE_BYTES_MIN;
 use crate::cli::parse_bytes;
 use crate::distribution::Distribution;
@@ -29,7 +30,10 @@ pub(in crate::server) struct LoadArgs {
     /// Makes the servers caches with this much room, and measures them at that limit.
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes, requires = "loads")]
     pub(super) maxmemory: Option<u64>,
-    /// What they evict.
+    /// A setting of production that all servers get.
+    #[arg(long, value_enum, requires = "loads", conflicts_with = "maxmemory")]
+    pub(super) setup: Option<Setup>,
+    /// What they evict at --maxmemory.
     #[arg(long, value_name = "POLICY", default_value = "allkeys-lru", requires = "maxmemory")]
     pub(super) maxmemory_policy: String,
     /// Memory for caches and buffers, for data that stays on disk. A cgroup enforces a quarter more
@@ -54,6 +58,11 @@ pub(in crate::server) fn default_operations(pipeline: usize) -> u64 {
 impl LoadArgs {
     pub(in crate::server) fn are_given(&self) -> bool {
         !self.loads.is_empty()
+    }
+
+    /// Whether the servers are measured at `maxmemory`.
+    pub(super) fn evict(&self) -> bool {
+        self.maxmemory.is_some() || self.setup == Some(Setup::Full)
     }
 
     /// The loads, each once.
@@ -91,6 +100,8 @@ impl LoadArgs {
             "it takes each item in turn, and has no --distribution"
         } else if self.maxmemory.is_some() && !load.tolerates_eviction() {
             "--maxmemory would evict its data"
+        } else if self.setup == Some(Setup::Full) && is_cache {
+            "it fills the server by itself; use --maxmemory"
         } else if self.measure == Measure::Hits && !is_cache {
             "--measure hits is for cache and cache-varied"
         } else if is_cache && (self.measure.is_open_loop() || plan.rate_per_s.is_some()) {
@@ -123,6 +134,9 @@ impl LoadArgs {
             }
             (Product::Kvrocks, _) if self.maxmemory.is_some() => {
                 return cannot("it evicts nothing");
+            }
+            (Product::Kvrocks, _) if self.setup.is_some() => {
+                return cannot("it has no --setup");
             }
             // A rewrite of their own accord would shrink the log, or make them refuse a checkpoint.
             (Product::Redis | Product::Valkey, Measure::Log | Measure::Checkpoint) => {

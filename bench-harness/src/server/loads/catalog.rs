@@ -38,10 +38,10 @@ const LOADS: &[Load] = &[
     Load::new("incr", "INCR n:{item}", ":1..").confirmed_by("GET n:{item}", "${count}"),
     Load::new(
         "mset",
-        "MSET a:{item} {value} b:{item} {value} c:{item} {value} d:{item} {value}",
+        "MSET a:{tag} {value} b:{tag} {value} c:{tag} {value} d:{tag} {value}",
         "+OK",
     )
-    .confirmed_by("MGET a:{item} d:{item}", "*2 ${value} ${value}"),
+    .confirmed_by("MGET a:{tag} d:{tag}", "*2 ${value} ${value}"),
     Load::of("lpush", LPUSH).confirmed_by("LLEN k", ":{sent}"),
     Load::of("rpop", RPOP).preceded_by(LPUSH.request, LPUSH.reply).confirmed_by("LLEN k", ":0"),
     Load::new("hset", "HSET h:{item} name {name} seen {serial}", ":0..2")
@@ -54,8 +54,8 @@ const LOADS: &[Load] = &[
         .on(BOARD),
     Load::new("xadd", "XADD events MAXLEN ~ 10000 * body {value}", "$<id>")
         .confirmed_by("XREVRANGE events + - COUNT 1", "*1 *2 $<id> *2 $body $<value>"),
-    Load::new("eval", "EVAL {limiter} 2 l:{item} s:{item}", ":1..")
-        .confirmed_by("HGET s:{item} last", "${count}"),
+    Load::new("eval", "EVAL {limiter} 2 l:{tag} s:{tag}", ":1..")
+        .confirmed_by("HGET s:{tag} last", "${count}"),
     // Strings and caches.
     Load::new("ping", "PING", "+PONG"),
     Load::new("insert", "SET k:{serial} {value}", "+OK").confirmed_by("GET k:{serial}", "${value}"),

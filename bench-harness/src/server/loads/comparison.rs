@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::args::LoadArgs;
 use super::callgrind::{Callgrind, SlowClock};
 use super::figures::{Figure, Measure, Sample};
+use super::setup::Setup;
 use super::summary::{Row, Summary, table_of_sizes};
 use super::trial::Trial;
 use crate::cgroup::{self, MemoryGroup};
@@ -44,6 +45,8 @@ struct Samples {
 struct RatioLine<'a> {
     load: Option<&'a str>,
     measure: Measure,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    setup: Option<&'a str>,
     figure: &'a str,
     server: &'a str,
     peer: Option<&'a str>,
@@ -124,7 +127,10 @@ impl Comparison<'_> {
         sample: &Sample,
     ) -> Result<()> {
         // `report` and `diff` put runs with the same workload and parameters together.
-        let workload = format!("{}/{}", sample.of_load.load, self.options.measure.name());
+        let mut workload = format!("{}/{}", sample.of_load.load, self.options.measure.name());
+        if let Some(setup) = self.options.setup {
+            workload += &format!("/{}", setup.name());
+        }
         let series = ServerSeries::new(&subject.name, subject.settings(plan));
         write_measurement_of(
             &workload,
@@ -158,6 +164,9 @@ impl Comparison<'_> {
             plan.operations,
             plan.seed,
         );
+        if let Some(setup) = self.options.setup {
+            heading += &format!("\nin the setup {}", setup.name());
+        }
         if let Some(bytes) = self.options.maxmemory {
             heading += &format!("\nat a limit of {bytes} bytes, {}", self.options.maxmemory_policy);
         }
@@ -201,6 +210,7 @@ impl Comparison<'_> {
                 let line = RatioLine {
                     load,
                     measure: self.options.measure,
+                    setup: self.options.setup.map(Setup::name),
                     figure: summary.figure.name,
                     server: summary.names[server],
                     peer: peer.map(|peer| summary.names[peer]),

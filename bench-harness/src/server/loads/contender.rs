@@ -12,17 +12,16 @@ use super::draws::Draw;
 use super::exchange::Exchange;
 use super::figures::{LoadFigures, Measure, Sample};
 use super::load::{Load, Step};
+use super::setup::SetUpServer;
 use super::template::Fields;
 use crate::cgroup::{self, MemoryGroup};
 use crate::measurement::Latency;
 use crate::server::check::wrong_answer;
 use crate::server::client::{Client, Pace, Schedule, Timed, latency_histogram};
-use crate::server::connection::Connection;
 use crate::server::control::Control;
 use crate::server::measure::{OPEN_LOOP_LEAD, ServerMeasurement, settle_for};
 use crate::server::plan::ServerPlan;
 use crate::server::product::Product;
-use crate::server::running::RunningServer;
 
 /// Connections and requests in flight on each, for the steps that are not measured.
 const SWEEP_CONNECTIONS: usize = 8;
@@ -73,7 +72,7 @@ pub(super) struct Contender<'a> {
     product: Product,
     client: Client<'a>,
     control: Control,
-    server: RunningServer,
+    server: SetUpServer,
     /// Declared after the server, which must have ended when its group is removed.
     group: Option<MemoryGroup>,
     seen: Seen,
@@ -93,19 +92,24 @@ impl<'a> Contender<'a> {
         index: usize,
         plan: &ServerPlan,
     ) -> Result<Self> {
-        let Comparison { env, stop, options, .. } = *comparison;
+        let options = comparison.options;
         let subject = &comparison.subjects[index];
         let limit_bytes = options.memory.map(cgroup::limit_bytes);
         let group = limit_bytes.and_then(|bytes| MemoryGroup::create(bytes).ok());
         let directory = comparison.directory.join(index.to_string());
-        let server = RunningServer::start(env, subject, plan, &directory, stop)?;
+        let server = SetUpServer::start(comparison, subject, plan, &directory)?;
         if let Some(group) = &group {
-            group.admit(server.pid())?;
+            group.admit(server.process.pid())?;
         }
-        let mut control = Control::open(server.address())?;
+        let mut control = Control::open(server.process.address())?;
+        if options.evict() {
+            // ferrokit's `used_memory` is what a limit applies to only while there is one. It counts
+            // from then on.
+            control.ask("CONFIG SET maxmemory 1000gb")?;
+        }
         if let Some(bytes) = options.maxmemory {
             make_cache(&mut control, bytes, &options.maxmemory_policy)
-                .map_err(|error| server.explained(error))?;
+                .map_err(|error| server.process.explained(error))?;
         }
         Ok(Self {
             comparison,
@@ -126,9 +130,13 @@ impl<'a> Contender<'a> {
     pub(super) fn explained(&self, error: Error) -> Error {
         if self.group.as_ref().is_some_and(MemoryGroup::was_exhausted) {
             let message = format!("it needed more memory than its cgroup has ({error})");
-            return self.server.explained(Error::new(ErrorKind::Io, "bench.server", message));
+            return self.server.process.explained(Error::new(
+                ErrorKind::Io,
+                "bench.server",
+                message,
+            ));
         }
-        self.server.explained(error)
+        self.server.process.explained(error)
     }
 
     /// Sends a step that is not measured.
@@ -141,9 +149,16 @@ impl<'a> Contender<'a> {
     }
 
     /// Waits until the server is at rest, so that it takes no core from the next one.
-    pub(super) fn settle(&self) -> Result<()> {
+    pub(super) fn settle(&mut self) -> Result<()> {
+        self.server.await_replica(self.comparison, &mut self.control)?;
         let Comparison { env, stop, .. } = *self.comparison;
-        settle_for(env, stop, &|| self.server.usage(), SETTLE_INTERVAL)
+        settle_for(env, stop, &|| self.server.process.usage(), SETTLE_INTERVAL)
+    }
+
+    /// From now on, each write that needs room evicts keys that have an expiry.
+    pub(super) fn limit_to_present_size(&mut self) -> Result<()> {
+        self.settle()?;
+        make_cache(&mut self.control, 0, "volatile-lru")
     }
 
     /// Runs the load on `draws`: in an open loop if there is a rate.
@@ -161,7 +176,7 @@ impl<'a> Contender<'a> {
         if self.counted_since.is_none() {
             self.counted_since = Some(self.totals()?);
             if let Some(callgrind) = &self.callgrind {
-                callgrind.begin(&self.server)?;
+                callgrind.begin(&self.server.process)?;
             }
         }
         self.send_beside_probe(load, fields, draws, rate_per_s)?;
@@ -250,17 +265,17 @@ impl<'a> Contender<'a> {
             };
             totals.log_bytes = self.control.sum("persistence", parts)?;
         }
-        if options.maxmemory.is_some() {
+        if options.evict() {
             totals.evicted_keys = self.control.figure("stats", "evicted_keys")?;
         }
-        totals.cpu_ns = self.server.usage()?.cpu_ns;
+        totals.cpu_ns = self.server.process.usage()?.cpu_ns;
         Ok(totals)
     }
 
     fn stop_counting(&mut self) -> Result<()> {
         let Some(since) = self.counted_since.take() else { return Ok(()) };
         if let Some(callgrind) = &mut self.callgrind {
-            self.counts.add(callgrind.end(&self.server)?);
+            self.counts.add(callgrind.end(&self.server.process)?);
         }
         let now = self.totals()?;
         let shrunk = || Error::invalid("bench.server", "its log was cut; take fewer --operations");
@@ -280,7 +295,7 @@ impl<'a> Contender<'a> {
             latency_ns: Latency::of(&self.seen.latency_ns)
                 .ok_or_else(|| Error::invalid("bench.server", "the run has no operations"))?,
             cpu_s: self.spent.cpu_ns as f64 / 1e9,
-            rss_bytes: self.server.usage()?.resident_bytes,
+            rss_bytes: self.server.process.usage()?.resident_bytes,
         };
         let of_load = LoadFigures {
             load: load.name,
@@ -290,8 +305,8 @@ impl<'a> Contender<'a> {
             counts: self.callgrind.as_ref().map(|_| self.counts),
             ping_latency_ns: Latency::of(&self.seen.ping_ns),
             misses: load.on_miss.map(|_| self.seen.misses),
-            keys: options.maxmemory.map(|_| self.control.keys()).transpose()?,
-            evicted_keys: options.maxmemory.map(|_| self.spent.evicted_keys),
+            keys: options.evict().then(|| self.control.keys()).transpose()?,
+            evicted_keys: options.evict().then_some(self.spent.evicted_keys),
         };
         Ok(Sample { run, of_load })
     }
@@ -299,11 +314,11 @@ impl<'a> Contender<'a> {
 
 fn connect<'a>(
     comparison: &Comparison<'a>,
-    server: &RunningServer,
+    server: &SetUpServer,
     connections: usize,
     pipeline: usize,
 ) -> Result<Client<'a>> {
-    let connections = (0..connections).map(|_| Connection::open(server.address()));
+    let connections = (0..connections).map(|_| server.connect());
     let connections = connections.collect::<Result<_>>()?;
     Client::new(comparison.env.clock.as_ref(), comparison.stop, connections, pipeline)
 }
@@ -315,11 +330,9 @@ fn pace(comparison: &Comparison<'_>, rate_per_s: Option<f64>) -> Pace {
     })
 }
 
-/// Gives an empty server `bytes` of room. What it uses when it is empty holds no keys.
+/// Gives a server `bytes` of room beyond what it uses now.
 fn make_cache(control: &mut Control, bytes: u64, policy: &str) -> Result<()> {
     control.ask(&format!("CONFIG SET maxmemory-policy {policy}"))?;
-    // ferrokit's `used_memory` is what the limit applies to only while there is a limit.
-    control.ask("CONFIG SET maxmemory 1gb")?;
     let limit = control.figure("memory", "used_memory")?.saturating_add(bytes);
     control.ask(&format!("CONFIG SET maxmemory {limit}")).map(drop)
 }

@@ -10,7 +10,7 @@
 //! | `args` | the options, and what they require of a server |
 //! | `load`, `catalog` | what a load consists of; all loads and their groups |
 //! | `draws`, `template`, `reply`, `exchange` | the items of requests; their words; the right replies; all three as a script |
-//! | `contender` | a server in a trial, with its costs |
+//! | `setup`, `contender` | a server in a setting of production; a server in a trial, with its costs |
 //! | `callgrind` | counts of instructions |
 //! | `trial`, `comparison` | one load once; all loads in rounds |
 //! | `figures`, `summary` | measures and their figures; the ratios to the best peer |
@@ -25,6 +25,7 @@ mod exchange;
 mod figures;
 mod load;
 mod reply;
+mod setup;
 mod summary;
 mod template;
 mod trial;

@@ -32,6 +32,8 @@ enum Piece {
     Text(&'static str),
     /// The item, in twelve digits.
     Item,
+    /// The same in a key that shares a request with others. In cluster mode it is a hash tag.
+    Tag,
     /// The item as a number.
     Index,
     /// The number of the request, in twelve digits.
@@ -71,6 +73,7 @@ impl Piece {
     fn named(name: &str) -> Option<Self> {
         Some(match name {
             "item" => Self::Item,
+            "tag" => Self::Tag,
             "index" => Self::Index,
             "serial" => Self::Serial,
             "next" => Self::Next,
@@ -128,13 +131,14 @@ pub(super) struct Fields {
     filler: Vec<u8>,
     /// The number of all requests so far.
     pub(super) sent: u64,
+    pub(super) has_hash_tags: bool,
 }
 
 impl Fields {
     pub(super) fn new(seed: u64, records: u64, value_bytes: usize) -> Self {
         let mut filler = vec![0; FILLER_STARTS as usize + value_bytes];
         SmallRng::seed_from_u64(seed).fill_bytes(&mut filler);
-        Self { records, value_bytes, filler, sent: 0 }
+        Self { records, value_bytes, filler, sent: 0, has_hash_tags: false }
     }
 
     /// The usual length of a value.
@@ -154,7 +158,12 @@ impl Fields {
         let value_bytes = self.value_bytes as u64;
         let number = match piece {
             Piece::Text(text) => return out.extend_from_slice(text.as_bytes()),
-            Piece::Item => return write_digits(item, out),
+            Piece::Tag if self.has_hash_tags => {
+                out.push(b'{');
+                write_digits(item, out);
+                return out.push(b'}');
+            }
+            Piece::Item | Piece::Tag => return write_digits(item, out),
             Piece::Serial => return write_digits(draw.serial, out),
             Piece::Value => return self.write_value(item, item, self.value_bytes, out),
             Piece::Changed => return self.write_value(item, !item, self.value_bytes, out),

@@ -9,6 +9,7 @@ use super::contender::Contender;
 use super::draws::{Draw, Draws};
 use super::figures::Sample;
 use super::load::{Load, Step};
+use super::setup::Setup;
 use super::template::Fields;
 use crate::server::plan::ServerPlan;
 
@@ -17,6 +18,10 @@ const TURN_BYTES_MAX: u64 = 256 << 20;
 const TURN_OPERATIONS_MAX: u64 = 1 << 20;
 /// The requests whose writes are read back.
 const CONFIRMED_MAX: usize = 1000;
+/// What fills a server before a load evicts it.
+const BALLAST: Step = Step::new("SET ballast:{item} {value} EX 86400", "+OK");
+/// A load stores at most as much for a record as so many keys of ballast take.
+const BALLAST_KEYS_PER_RECORD: u64 = 5;
 
 pub(super) struct Trial<'a> {
     comparison: &'a Comparison<'a>,
@@ -38,12 +43,14 @@ impl<'a> Trial<'a> {
     ) -> Result<Self> {
         let indexes = 0..comparison.subjects.len();
         let contenders = indexes.map(|index| Contender::start(comparison, index, plan));
+        let mut fields = Fields::new(plan.seed, plan.records, plan.value_bytes);
+        fields.has_hash_tags = comparison.options.setup == Some(Setup::Cluster);
         Ok(Self {
             comparison,
             plan,
             load,
             contenders: contenders.collect::<Result<_>>()?,
-            fields: Fields::new(plan.seed, plan.records, plan.value_bytes),
+            fields,
             draws: Draws::new(plan, load.has_distinct_items),
             last_turn: Vec::new(),
             first: 0,
@@ -56,6 +63,9 @@ impl<'a> Trial<'a> {
         let options = self.comparison.options;
         let operations = load.operations(self.plan.operations);
         let turn_operations = operations.div_ceil(options.turns);
+        if options.setup == Some(Setup::Full) {
+            self.fill_with_ballast(operations)?;
+        }
         if let Some(data) = &load.data {
             self.fill(data)?;
         }
@@ -72,7 +82,7 @@ impl<'a> Trial<'a> {
         let samples = self.each(|contender, _| contender.sample(load, rate_per_s))?;
         // A cache may have evicted what was written.
         if let Some(confirm) = &load.confirm
-            && options.maxmemory.is_none()
+            && !options.evict()
         {
             self.confirm(confirm)?;
         }
@@ -110,6 +120,22 @@ impl<'a> Trial<'a> {
             self.each(|contender, fields| contender.sweep(data, fields, &draws))?;
         }
         self.each(|contender, _| contender.settle()).map(drop)
+    }
+
+    /// Adds more ballast than the load can displace, and sets the limit to what is used then.
+    fn fill_with_ballast(&mut self, operations: u64) -> Result<()> {
+        // The warm-up comes on top. A load that adds to one collection may grow with each request.
+        let requests = operations + operations.div_ceil(10);
+        let keys = (BALLAST_KEYS_PER_RECORD * self.plan.records).max(2 * requests);
+        let keys =
+            u32::try_from(keys).map_err(|_| Error::invalid("bench.server", "too much ballast"))?;
+        let chunk = self.requests_max() as u32;
+        for start in (0..keys).step_by(chunk as usize) {
+            let draws: Vec<Draw> =
+                (start..keys.min(start.saturating_add(chunk))).map(Draw::of).collect();
+            self.each(|contender, fields| contender.sweep(&BALLAST, fields, &draws))?;
+        }
+        self.each(|contender, _| contender.limit_to_present_size()).map(drop)
     }
 
     fn take_turns(

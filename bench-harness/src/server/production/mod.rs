@@ -3,18 +3,17 @@
 //! Each turn has fresh servers, which run alone. `docs/benchmarks/production.md` describes the method.
 
 mod bulk;
-mod certificate;
 mod feeds;
 mod serving;
 
 use clap::{Args, ValueEnum, value_parser};
 use ferrokit_engine::Result;
 
+use super::certificate::Certificate;
 use super::testbed::{ENGINE, Program, Testbed, TestbedArgs, Traffic};
 use crate::contest::Turn;
 use crate::dataset::VALUE_BYTES_MIN;
 use bulk::Dump;
-use certificate::Certificate;
 
 #[derive(Debug, Args)]
 pub(crate) struct ProductionArgs {

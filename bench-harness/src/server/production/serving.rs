@@ -3,8 +3,8 @@
 use ferrokit_engine::Result;
 
 use super::Trial;
-use super::certificate::Certificate;
 use crate::contest::{Better, Turn, failure};
+use crate::server::certificate::Certificate;
 use crate::server::testbed::{Access, Instance, Strings, Verb};
 
 const KEYS: usize = 100_000;
