@@ -21,7 +21,7 @@ const CONFIRMED_MAX: usize = 1000;
 /// What fills a server before a load evicts it.
 const BALLAST: Step = Step::new("SET ballast:{item} {value} EX 86400", "+OK");
 /// A load stores at most as much for a record as so many keys of ballast take.
-const BALLAST_KEYS_PER_RECORD: u64 = 5;
+const BALLAST_KEYS_PER_RECORD: u64 = 10;
 
 pub(super) struct Trial<'a> {
     comparison: &'a Comparison<'a>,
