@@ -93,9 +93,9 @@ impl Disk {
             (Capture(journal), journal.core().log().retain(None)?, pool.len_bytes())
         };
         let lost = copy_pages(pool, &file, copied_bytes).await?;
-        let write = |run: Run| match run.damaged.keys().find(|page| !lost.contains(page)) {
+        let write = |run: &Run| match run.damaged.keys().find(|page| !lost.contains(page)) {
             Some(page) => Err(file.damaged(*page)),
-            None => file.write(&run),
+            None => file.write(run),
         };
         let (pool_bytes, end) = pool.with_fixed_len(|len_bytes| (len_bytes, journal.end()));
         drop(capture);
@@ -103,7 +103,7 @@ impl Disk {
         let mut position = hold.position();
         while position < end {
             let read = journal.read_patches(position, end, self.log_bytes).await?;
-            file.for_each_patched(&state, &read.patches, 0, write).await?;
+            file.for_each_patched(&state, &read.patches, write).await?;
             let stored_bytes = state.stored_bytes.max(read.patches.end());
             file.allocate(state.stored_bytes..stored_bytes)?;
             state.stored_bytes = stored_bytes;

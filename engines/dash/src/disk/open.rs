@@ -317,7 +317,7 @@ impl Disk {
         if end > self.state().log_begin {
             log.sync(Durability::Synced).await?;
             let pool_bytes = self.state().stored_bytes.max(patches.end());
-            let backlog = Backlog { patches, end, pool_bytes, kept_bytes_max: 0 };
+            let backlog = Backlog { patches, end, pool_bytes };
             if let Some(page) = self.write_pages(log, &file, backlog, |_| false).await?.first() {
                 return Err(file.damaged(*page));
             }

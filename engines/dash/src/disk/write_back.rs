@@ -27,7 +27,7 @@ use crate::pool::patches::Patches;
 use crate::pool::second_copy::SecondCopy;
 use crate::pool::state::{Announcement, State};
 use crate::store::Store;
-use crate::wait::{give_way, locked};
+use crate::wait::locked;
 
 /// A write-back fails if so many attempts each find new damage.
 const ATTEMPTS_MAX: usize = 4;
@@ -40,8 +40,6 @@ pub(super) struct Backlog<'a> {
     pub(super) end: LogPosition,
     /// The length of the pool there.
     pub(super) pool_bytes: u64,
-    /// So many of the patched pages may stay in memory from step 2 to step 3. The others are made twice.
-    pub(super) kept_bytes_max: u64,
 }
 
 impl Disk {
@@ -98,11 +96,8 @@ impl Disk {
             }
             log.committed(CommitTicket::at(end.0, Durability::Synced)).await?;
             pages.load_patched(pool).await?;
-            let mut read = journal.read_patches(begin, end, u64::MAX).await?;
-            let patched_bytes = read.patches.pages().count() as u64 * PAGE_BYTES;
-            let kept_bytes_max = patched_bytes.min(self.log_bytes());
-            read.charge(kept_bytes_max);
-            let backlog = Backlog { patches: &read.patches, end, pool_bytes, kept_bytes_max };
+            let read = journal.read_patches(begin, end, u64::MAX).await?;
+            let backlog = Backlog { patches: &read.patches, end, pool_bytes };
             damaged = self.write_pages(log, pages.file(), backlog, |it| pages.is_lost(it)).await?;
             if damaged.is_empty() {
                 log.trim(end)?;
@@ -128,24 +123,18 @@ impl Disk {
         &self,
         log: &Log,
         file: &PageFile,
-        Backlog { patches, end, pool_bytes, kept_bytes_max }: Backlog<'_>,
+        Backlog { patches, end, pool_bytes }: Backlog<'_>,
         is_lost: impl Fn(u64) -> bool,
     ) -> Result<Vec<u64>> {
         let old = self.state();
         let (vital, mut damaged) = file.read_vital(&old, patches)?;
         let mut checksums = Vec::new();
-        let mut kept = Vec::new();
-        let mut made_bytes = 0;
-        let announce = |run: Run| {
+        let announce = |run: &Run| {
             checksums.extend(run.new_checksums());
             damaged.extend(run.damaged.keys());
-            made_bytes += run.bytes().len() as u64;
-            if made_bytes <= kept_bytes_max {
-                kept.push(run);
-            }
             Ok(())
         };
-        file.for_each_patched(&old, patches, 0, announce).await?;
+        file.for_each_patched(&old, patches, announce).await?;
         damaged.retain(|page| !is_lost(*page));
         if !damaged.is_empty() {
             return Ok(damaged);
@@ -157,16 +146,11 @@ impl Disk {
         let added = announced.stored_bytes..pool_bytes.max(patches.end());
         log.reserve().with_room(|| file.allocate(added.clone()))?;
         clear_leftovers(file, added, &announced.announced)?;
-        let first_unkept = kept.last().map_or(0, Run::end);
-        for run in kept {
-            file.write(&run)?;
-            give_way().await;
-        }
-        let write = |run: Run| {
+        let write = |run: &Run| {
             damaged.extend(run.damaged.keys().filter(|page| !is_lost(**page)));
-            if damaged.is_empty() { file.write(&run) } else { Ok(()) }
+            if damaged.is_empty() { file.write(run) } else { Ok(()) }
         };
-        file.for_each_patched(&announced, patches, first_unkept, write).await?;
+        file.for_each_patched(&announced, patches, write).await?;
         if damaged.is_empty() {
             file.sync()?;
             let state = State {

@@ -34,14 +34,7 @@ pub(crate) struct ReadPatches<'a> {
     pub(crate) patches: Patches,
     /// The end of their last record.
     pub(crate) end: LogPosition,
-    charge: Charge<'a>,
-}
-
-impl ReadPatches<'_> {
-    /// Counts further memory, for as long as the patches exist.
-    pub(crate) fn charge(&mut self, bytes: u64) {
-        self.charge.grow_to(self.charge.bytes + bytes);
-    }
+    _charge: Charge<'a>,
 }
 
 /// A part of a count of bytes.
@@ -203,10 +196,10 @@ impl Journal {
             reader.next(READ_BYTES, &mut collect).await?;
             charge.grow_to(collector.allocated_bytes());
         }
-        Ok(ReadPatches { patches: collector.finish(), end, charge })
+        Ok(ReadPatches { patches: collector.finish(), end, _charge: charge })
     }
 
-    /// The memory of the patches and pages that write-backs and checkpoints have read.
+    /// The memory of the patches that write-backs and checkpoints have read.
     pub(crate) fn read_bytes(&self) -> u64 {
         self.read_bytes.load(Ordering::Relaxed)
     }

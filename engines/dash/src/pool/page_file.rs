@@ -181,16 +181,15 @@ impl PageFile {
         file.write_from(run.first * CHECKSUM_BYTES, &checksums)
     }
 
-    /// Calls `visit` with each run of patched pages, from the number `first` on. Blocks, and gives way between runs.
+    /// Calls `visit` with each run of patched pages. Blocks, and gives way between runs.
     pub(crate) async fn for_each_patched(
         &self,
         state: &State,
         patches: &Patches,
-        first: u64,
-        mut visit: impl FnMut(Run) -> Result<()>,
+        mut visit: impl FnMut(&Run) -> Result<()>,
     ) -> Result<()> {
-        for pages in runs_of(patches.pages().skip_while(|page| *page < first)) {
-            visit(self.read_patched(pages, state, patches)?)?;
+        for pages in runs_of(patches.pages()) {
+            visit(&self.read_patched(pages, state, patches)?)?;
             give_way().await;
         }
         Ok(())
@@ -229,11 +228,6 @@ impl Run {
 
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.bytes
-    }
-
-    /// The number of the page after it.
-    pub(crate) fn end(&self) -> u64 {
-        self.first + self.bytes.len() as u64 / PAGE_BYTES
     }
 
     /// Whether pages and checksums are zeros, as in newly allocated space.

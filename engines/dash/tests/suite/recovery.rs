@@ -42,27 +42,6 @@ fn an_opening_reads_only_the_header_and_a_read_repairs_one_segment() {
 }
 
 #[test]
-fn a_write_back_reads_its_pages_once_if_it_has_room_for_them() {
-    for (log, has_room) in [("4MiB", true), ("32KiB", false)] {
-        let machine = SimMachine::new(1);
-        let url = format!("dash:data?log={log}");
-        let db = Db::open(&machine.host(), &url);
-        let flush = || db.host.wait(db.engine.as_checkpoint().unwrap().flush()).unwrap();
-        (0..30_000).for_each(|number| db.put(number, &[1; 100]));
-        flush();
-        (0..30_000).step_by(200).for_each(|number| db.delete(number));
-        let reads_before = machine.read_count();
-        let writes_before = machine.io_count();
-        flush();
-        let reads = machine.read_count() - reads_before;
-        let writes = machine.io_count() - writes_before;
-        assert_eq!(reads < writes * 5 / 4, has_room, "{reads} reads, {writes} writes");
-        let db = Db::open(&machine.crash(CrashMode::DropUnsynced).host(), &url);
-        assert!((0..30_000).all(|number| db.get(number).is_some() == (number % 200 != 0)));
-    }
-}
-
-#[test]
 fn the_patches_in_memory_are_counted() {
     let machine = SimMachine::new(1);
     let db = Db::open(&machine.host(), "dash:data?log=8MiB");
@@ -73,8 +52,7 @@ fn the_patches_in_memory_are_counted() {
             most_bytes = most_bytes.max(db.stat("job_buffer_bytes"));
         }
     }
-    // The patches, and as many bytes of the pages that they make.
-    assert!((2 << 20..17 << 20).contains(&most_bytes), "during a write-back: {most_bytes}");
+    assert!((2 << 20..9 << 20).contains(&most_bytes), "during a write-back: {most_bytes}");
     assert_eq!(db.stat("job_buffer_bytes"), 0);
     db.host.wait(db.engine.sync(Durability::Synced)).unwrap();
     let db = Db::open(&machine.crash(CrashMode::DropUnsynced).host(), "dash:data?log=8MiB");
