@@ -159,14 +159,7 @@ impl Contest {
         pause_ms: u64,
         holds: &mut dyn FnMut() -> Result<bool>,
     ) -> Result<()> {
-        let deadline = self.now() + PATIENCE;
-        while !holds()? {
-            if self.now() > deadline {
-                return Err(failure(format!("waited {PATIENCE:?} in vain until {what}")));
-            }
-            self.sleep(Duration::from_millis(pause_ms))?;
-        }
-        Ok(())
+        wait_until(&self.env, &self.stop, what, Duration::from_millis(pause_ms), holds)
     }
 
     /// Runs a part of the benchmark, and prints its table if it ends well.
@@ -290,6 +283,24 @@ impl Drop for Scratch {
         self.path.pop();
         remove_if_empty(&self.path);
     }
+}
+
+/// Tests a condition after each `pause` until it holds, for at most [`PATIENCE`].
+pub(crate) fn wait_until(
+    env: &Env,
+    stop: &Stop,
+    what: &str,
+    pause: Duration,
+    holds: &mut dyn FnMut() -> Result<bool>,
+) -> Result<()> {
+    let deadline = env.clock.monotonic() + PATIENCE;
+    while !holds()? {
+        if env.clock.monotonic() > deadline {
+            return Err(failure(format!("waited {PATIENCE:?} in vain until {what}")));
+        }
+        stop.sleep(env, pause)?;
+    }
+    Ok(())
 }
 
 /// A subject did not do its work, so there is no figure.

@@ -1,15 +1,14 @@
 //! [`Setup`]: a setting of production, which all servers of a comparison get alike.
 
-use std::fs::DirBuilder;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use clap::ValueEnum;
 use ferrokit_engine::{Error, Result};
 
 use super::comparison::Comparison;
-use crate::contest::failure;
+use crate::contest::{Scratch, failure, wait_until};
 use crate::server::certificate::Certificate;
 use crate::server::connection::Connection;
 use crate::server::control::Control;
@@ -19,7 +18,6 @@ use crate::server::running::{RunningServer, free_port};
 use crate::server::socket::Socket;
 use crate::server::subject::Subject;
 
-const PATIENCE: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -56,16 +54,14 @@ pub(super) struct SetUpServer {
 struct Tls {
     port: u16,
     certificate: Certificate,
-    directory: PathBuf,
+    _files: Scratch,
 }
 
 impl Tls {
-    fn create(directory: PathBuf) -> Result<Self> {
-        let port = free_port()?;
-        let made = DirBuilder::new().recursive(true).create(&directory);
-        made.map_err(|error| Error::io("bench.tls", error))?;
-        let certificate = Certificate::create(&directory).inspect_err(|_| remove(&directory))?;
-        Ok(Self { port, certificate, directory })
+    fn create(directory: &Path) -> Result<Self> {
+        let files = Scratch::create(&directory.display().to_string(), "certificate")?;
+        let certificate = Certificate::create(&files.directory()?)?;
+        Ok(Self { port: free_port()?, certificate, _files: files })
     }
 
     fn preset(&self, subject: &mut Subject) -> Result<()> {
@@ -80,18 +76,6 @@ impl Tls {
             ("--tls-auth-clients", "no"),
         ]);
         Ok(())
-    }
-}
-
-impl Drop for Tls {
-    fn drop(&mut self) {
-        remove(&self.directory);
-    }
-}
-
-fn remove(directory: &Path) {
-    if let Err(error) = std::fs::remove_dir_all(directory) {
-        eprintln!("ferrokit-bench: {} stays: {error}", directory.display());
     }
 }
 
@@ -111,7 +95,7 @@ impl SetUpServer {
                 subject.preset(&[("--cluster-enabled", "yes"), ("--cluster-port", &port)]);
             }
             Some(Setup::Tls) => {
-                tls.insert(Tls::create(directory.with_extension("tls"))?).preset(&mut subject)?
+                tls.insert(Tls::create(&directory.with_extension("tls"))?).preset(&mut subject)?
             }
             // A replica that falls behind is not dropped, as ferrokit keeps a log for it.
             Some(Setup::Replica) if subject.product != Product::Ferrokit => subject.preset(&[
@@ -132,17 +116,18 @@ impl SetUpServer {
 
     /// Takes the steps that need a running server.
     fn complete(&self, comparison: &Comparison<'_>) -> Result<()> {
-        if comparison.options.setup == Some(Setup::Cluster) {
+        let Comparison { env, stop, options, .. } = *comparison;
+        if options.setup == Some(Setup::Cluster) {
             let mut control = Control::open(self.process.address())?;
             control.ask("CLUSTER ADDSLOTSRANGE 0 16383")?;
-            let serves = || Ok(control.ask("CLUSTER INFO")?.contains("cluster_state:ok"));
-            wait_until(comparison, "the cluster serves", serves)?;
+            let serves = &mut || Ok(control.ask("CLUSTER INFO")?.contains("cluster_state:ok"));
+            wait_until(env, stop, "the cluster serves", POLL_INTERVAL, serves)?;
         }
         if let Some(replica) = &self.replica {
             let mut control = Control::open(replica.address())?;
             control.ask(&format!("REPLICAOF 127.0.0.1 {}", self.process.address().port()))?;
-            let is_linked = || Ok(control.info("replication", "master_link_status")? == "up");
-            wait_until(comparison, "the replica is linked", is_linked)?;
+            let is_linked = &mut || Ok(control.info("replication", "master_link_status")? == "up");
+            wait_until(env, stop, "the replica is linked", POLL_INTERVAL, is_linked)?;
         }
         Ok(())
     }
@@ -166,28 +151,12 @@ impl SetUpServer {
         }
         // WAIT is about the writes of its own connection.
         control.ask("SET marker 1")?;
-        wait_until(comparison, "the replica has caught up", || {
-            Ok(control.ask("WAIT 1 1000")? != "0")
-        })?;
+        let Comparison { env, stop, .. } = *comparison;
+        let has_caught_up = &mut || Ok(control.ask("WAIT 1 1000")? != "0");
+        wait_until(env, stop, "the replica has caught up", POLL_INTERVAL, has_caught_up)?;
         match control.figure("stats", "sync_full")? {
             ..=1 => Ok(()),
             _ => Err(failure("the replica fell behind, and needed a full sync")),
         }
     }
-}
-
-fn wait_until(
-    comparison: &Comparison<'_>,
-    what: &str,
-    mut is_so: impl FnMut() -> Result<bool>,
-) -> Result<()> {
-    let Comparison { env, stop, .. } = *comparison;
-    let deadline = env.clock.monotonic() + PATIENCE;
-    while !is_so()? {
-        if env.clock.monotonic() > deadline {
-            return Err(failure(format!("gave up waiting until {what}")));
-        }
-        stop.sleep(env, POLL_INTERVAL)?;
-    }
-    Ok(())
 }
